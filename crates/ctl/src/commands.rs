@@ -14,6 +14,7 @@ mod elect;
 mod endpoint;
 mod export;
 mod get;
+mod grant;
 mod history;
 mod import;
 mod lease;
@@ -27,8 +28,9 @@ mod put;
 mod requests;
 mod role;
 mod session;
-mod signals;
+pub(crate) mod signals;
 mod space;
+mod status;
 mod takeover;
 mod top;
 mod txn;
@@ -133,4 +135,15 @@ pub(crate) static PROGRAM: Program<Run> = Program {
     shows_description: true,
     help_footer: "See \"etcdctl options\" for the flags that all commands share.",
     examples: include_str!("commands/examples.txt"),
+};
+
+/// The commands for a running cluster that exist only under the name `pintle`.
+pub(crate) static OWN_PROGRAM: Program<Run> = Program {
+    root: Command {
+        usage: "pintle",
+        commands: &[grant::COMMAND, status::COMMAND],
+        ..Command::EMPTY
+    },
+    examples: include_str!("commands/own_examples.txt"),
+    ..PROGRAM
 };

@@ -33,6 +33,8 @@ pub(crate) struct Context {
     /// The start of a line of standard input, if reading it was interrupted.
     partial_line: Vec<u8>,
     line_number: usize,
+    /// Whether the command runs under the name `pintle`, and not as etcdctl.
+    pub(crate) is_pintle: bool,
     pub(crate) connection_problems: pintle_client::ConnectionProblems,
 }
 
@@ -50,6 +52,7 @@ impl Context {
             stored_context: None,
             partial_line: Vec::new(),
             line_number: 0,
+            is_pintle: false,
             connection_problems: pintle_client::ConnectionProblems::default(),
         }
     }

@@ -17,7 +17,7 @@
 //!
 //! Files in reading order: `program`, `commands`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
-//! `streams`, `go_number`, `input`, `quoted`, `event_process`,
+//! `setup`, `group_guard`, `streams`, `go_number`, `input`, `quoted`, `event_process`,
 //! `waiting_members`, `v2_migration`.
 
 mod commands;
@@ -29,11 +29,13 @@ mod error;
 mod event_process;
 mod global_flags;
 mod go_number;
+mod group_guard;
 mod input;
 mod key_file;
 mod program;
 mod quoted;
 mod settings;
+mod setup;
 mod srv_endpoints;
 mod streams;
 #[cfg(test)]
@@ -42,7 +44,7 @@ mod v2;
 mod v2_migration;
 mod waiting_members;
 
-pub use program::{run, run_with, topics};
+pub use program::{own_topics, run, run_as_pintle, run_with, topics};
 pub use streams::Streams;
 pub use v2_migration::{COMMAND as V2_MIGRATION, start as start_v2_migration};
 

@@ -2,10 +2,11 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use pintle_cli::program::{Request, Topic};
+use pintle_cli::program::{Program, Request, Topic};
+use pintle_print::terminal::escape_if_terminal;
 
-use crate::commands::{PROGRAM, Run};
-use crate::{Context, Error, Streams, v2, waiting_members};
+use crate::commands::{OWN_PROGRAM, PROGRAM, Run};
+use crate::{Context, Error, Streams, setup, v2, waiting_members};
 
 /// Runs the program with the arguments after its name.
 pub fn run(arguments: &[OsString]) -> ExitCode {
@@ -13,17 +14,44 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
     ExitCode::from(run_with(arguments, variables, Streams::of_process()))
 }
 
+/// Runs a command under the name `pintle`, which has further ones, and need not act as etcdctl
+/// does. `name` is the first name of the command, and is among the arguments.
+pub fn run_as_pintle(name: &str, arguments: &[OsString]) -> ExitCode {
+    let mut streams = Streams::of_process();
+    // These draw on the terminal, and quote the text of users themselves.
+    if !["top", "check", "snapshot"].contains(&name) {
+        streams.output = escape_if_terminal(std::io::stdout());
+        streams.errors = escape_if_terminal(std::io::stderr());
+    }
+    let has_command = |program: &&Program<Run>| {
+        program.root.commands.iter().any(|command| command.name() == name)
+    };
+    let program = [&OWN_PROGRAM, &setup::PROGRAM].into_iter().find(has_command).unwrap_or(&PROGRAM);
+    ExitCode::from(run_program(program, true, arguments, std::env::vars_os().collect(), streams))
+}
+
 /// Runs the program with the given environment variables and streams, and returns the exit code.
 pub fn run_with(
     arguments: &[OsString],
     variables: Vec<(OsString, OsString)>,
+    streams: Streams,
+) -> u8 {
+    run_program(&PROGRAM, false, arguments, variables, streams)
+}
+
+fn run_program(
+    program: &'static Program<Run>,
+    is_pintle: bool,
+    arguments: &[OsString],
+    variables: Vec<(OsString, OsString)>,
     mut streams: Streams,
 ) -> u8 {
-    if variables.iter().any(|(name, value)| name == "ETCDCTL_API" && value == "2") {
+    let uses_v2 = variables.iter().any(|(name, value)| name == "ETCDCTL_API" && value == "2");
+    if uses_v2 && std::ptr::eq(program, &PROGRAM) {
         return v2::run(arguments, variables, streams);
     }
     // Without a reader there is nobody to tell that it has gone, so write errors are ignored here.
-    let (run, arguments) = match PROGRAM.parse(arguments) {
+    let (run, arguments) = match program.parse(arguments) {
         Request::Run(run, arguments) => (run, arguments),
         Request::Help(text) => {
             let _ = streams.output.write_all(text.as_bytes());
@@ -39,16 +67,18 @@ pub fn run_with(
         }
     };
     let mut context = Context::new(arguments, variables, streams);
+    context.is_pintle = is_pintle;
     let Err(error) = run_command(run, &mut context) else { return 0 };
     report(&mut context, &error);
     error.code
 }
 
 /// Prints an error after the problems with connections. Port and TLS are not blamed if a member
-/// says that it waits for its cluster.
+/// says that it waits for its cluster, or has no leader.
 fn report(context: &mut Context, error: &Error) {
     let mut problems = context.connection_problems.list();
-    let waiting = if error.is_lost || !problems.is_empty() {
+    let may_lack_leader = context.is_pintle && !error.text.is_empty();
+    let waiting = if error.is_lost || may_lack_leader || !problems.is_empty() {
         waiting_members::ask(context)
     } else {
         Vec::new()
@@ -72,6 +102,12 @@ fn report(context: &mut Context, error: &Error) {
 /// Returns the descriptions of all commands.
 pub fn topics() -> Vec<Topic> {
     PROGRAM.topics()
+}
+
+/// Returns the descriptions of the commands that only `pintle` has: those that call a cluster, and
+/// those that set one up.
+pub fn own_topics() -> [Vec<Topic>; 2] {
+    [OWN_PROGRAM.topics(), setup::PROGRAM.topics()]
 }
 
 /// Runs a command, and writes the rest of its output.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pintle_print::finding::Finding;
+use pintle_print::finding::{Finding, Severity};
 
 use crate::Cluster;
 
@@ -10,6 +10,31 @@ use crate::Cluster;
 const MAX_AGE_SECONDS: f64 = 180.0;
 /// A member that does not upload learns of the uploads of another one within two seconds.
 pub const MAX_BACKUP_OVERDUE_SECONDS: f64 = 5.0;
+
+/// Reports that pintle makes no backups. That is no warning, because a job may save snapshots.
+pub(crate) fn find_absence(cluster: &Cluster) -> Option<Finding> {
+    let has_pintle = cluster.answering().any(|(state, _)| state.metrics.is_pintle());
+    let text = "no member that answers makes backups: set --backup-url, unless you save snapshots";
+    (has_pintle && findings(cluster).is_empty()).then(|| Finding::info(text))
+}
+
+/// Returns the age of the newest backup, and whether any target has a problem.
+pub(crate) fn summary(cluster: &Cluster) -> String {
+    let findings = findings(cluster);
+    let members = cluster.answering().map(|(state, _)| &state.metrics);
+    let times = members.flat_map(|metrics| metrics.values("pintle_backup_last_timestamp_seconds"));
+    let newest = times.fold(0.0, f64::max);
+    let age = (cluster.now as f64 - newest).max(0.0);
+    if findings.is_empty() {
+        "none found. A member makes backups if it has --backup-url.".to_owned()
+    } else if newest == 0.0 {
+        "nothing from the running members yet".to_owned()
+    } else if findings.iter().all(|finding| finding.severity == Severity::Info) {
+        format!("{age:.0} s old")
+    } else {
+        format!("{age:.0} s old, and has a PROBLEM")
+    }
+}
 
 /// Returns the findings about each target that a member has.
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {

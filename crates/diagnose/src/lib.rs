@@ -19,6 +19,7 @@ mod hashes;
 mod key_usage;
 mod members;
 mod metrics;
+mod overview;
 mod prefixes;
 mod probe;
 mod remedies;
@@ -49,6 +50,7 @@ pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     findings.extend(hashes::finding(cluster));
     findings.extend(storage::findings(cluster));
     findings.extend(backups::findings(cluster));
+    findings.extend(backups::find_absence(cluster));
     findings.extend(certificates::findings(cluster));
     findings.extend(access::findings(cluster));
     findings

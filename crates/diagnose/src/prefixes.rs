@@ -1,5 +1,6 @@
 //! The quotas of prefixes, and the prefixes that have filled a store.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use pintle_client::{ClusterClient, Error as CallError};
@@ -9,7 +10,7 @@ use pintle_print::text::quote;
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::AlarmType;
 use pintle_proto::pintlepb::{
-    PrefixQuota, PrefixUsage, QuotasRequest, QuotasResponse, UsageRequest,
+    PrefixQuota, PrefixUsage, QuotasRequest, QuotasResponse, UsageRequest, UsageResponse,
 };
 use tokio::time::Instant;
 
@@ -55,10 +56,23 @@ pub(crate) async fn examine(cluster: &Cluster, deadline: Instant) -> Prefixes {
             serializable: true,
             ..Default::default()
         };
-        let reply = client.with_deadline(deadline).read(&request).await;
-        prefixes.largest = reply.unwrap_or_default().directories;
+        let client = client.with_deadline(deadline);
+        prefixes.largest = client.read(&request).await.unwrap_or_default().directories;
+        let top_level = client.read(&UsageRequest { depth: 1, limit: 0, ..request }).await;
+        prefixes.largest.extend(top_level.ok().and_then(outside_of_directories));
+        prefixes.largest.sort_by_key(|usage| Reverse(usage.bytes + usage.history_bytes));
     }
     prefixes
+}
+
+/// Returns the usage of the keys that are in none of the directories, with an empty prefix.
+fn outside_of_directories(reply: UsageResponse) -> Option<PrefixUsage> {
+    let mut rest = reply.total.filter(|_| !reply.incomplete)?;
+    for directory in reply.directories {
+        rest.bytes = rest.bytes.saturating_sub(directory.bytes);
+        rest.history_bytes = rest.history_bytes.saturating_sub(directory.history_bytes);
+    }
+    (rest.bytes + rest.history_bytes > 0).then_some(rest)
 }
 
 impl Prefixes {
@@ -66,7 +80,12 @@ impl Prefixes {
     pub(crate) fn describe_largest(&self) -> String {
         let sizes = self.largest.iter().map(|it| {
             let [now, history] = [it.bytes, it.history_bytes].map(human_bytes);
-            format!("{} ({now}, and {history} of history)", quote(&it.prefix))
+            let name = if it.prefix.is_empty() {
+                "keys outside any directory".to_owned()
+            } else {
+                quote(&it.prefix)
+            };
+            format!("{name} ({now}, and {history} of history)")
         });
         let sizes = sizes.collect::<Vec<_>>().join(", ");
         if sizes.is_empty() { sizes } else { format!(". The largest prefixes are {sizes}") }

@@ -47,8 +47,9 @@ pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
     let runner = chosen.unwrap_or(call.commands[0]).runner;
     let uses_v2 = std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2");
     let is_unknown = call.path.is_empty();
+    let name = call.path.first().copied().unwrap_or_default();
     if uses_v2 && (runner == Runner::Ctl || is_unknown && call.word.is_some()) {
-        return Some(pintle_ctl::run(arguments));
+        return Some(pintle_ctl::run_as_pintle(name, arguments));
     }
     if runner == Runner::OwnParser || is_unknown && begins_with_flag && !call.is_for_a_client() {
         return None;
@@ -77,7 +78,7 @@ fn run_call(
     };
     let word = parsed.text(0).unwrap_or_default().into_owned();
     Ok(match runner {
-        Runner::Ctl => Some(pintle_ctl::run(arguments)),
+        Runner::Ctl | Runner::Setup => Some(pintle_ctl::run_as_pintle(topic.path[0], arguments)),
         Runner::Utl => Some(run_utl(&topic.path.join(" "), parsed)),
         Runner::Completion => {
             let topics: Vec<_> = commands.iter().map(|it| it.topic.clone()).collect();
@@ -98,7 +99,8 @@ fn run_utl(name: &str, arguments: Arguments) -> ExitCode {
         true => LogConfig { level: Level::Info, ..LogConfig::terminal() },
         false => LogConfig::console(),
     });
-    let Err((code, text)) = pintle_utl::run_parsed(name, arguments, &mut std::io::stdout()) else {
+    let mut output = pintle_print::terminal::escape_if_terminal(std::io::stdout());
+    let Err((code, text)) = pintle_utl::run_parsed(name, arguments, &mut output) else {
         return ExitCode::SUCCESS;
     };
     eprintln!("Error: {text}");

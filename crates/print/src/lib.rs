@@ -40,6 +40,7 @@ pub mod recovery;
 pub mod snapshot;
 pub mod space;
 pub mod table;
+pub mod terminal;
 pub mod text;
 pub mod top;
 pub mod undeleted_namespace;

@@ -60,8 +60,11 @@ pub(super) const COMMAND: Command = Command {
 
 async fn grant(context: &mut Context) -> Result<(), Error> {
     let [ttl] = exactly(context.arguments(), "lease grant command needs TTL argument")?;
-    let ttl = parse_int(&ttl, 10)
-        .map_err(|reason| Error::bad_arguments(format!("bad TTL ({reason})")))?;
+    let ttl = match parse_int(&ttl, 10) {
+        Err(_) if context.is_pintle => parse_seconds(&ttl),
+        number => number.map_err(|reason| reason.to_string()),
+    };
+    let ttl = ttl.map_err(|reason| Error::bad_arguments(format!("bad TTL ({reason})")))?;
     let request = LeaseGrantRequest { ttl, id: 0 };
     // It may be repeated: an unused lease ends by itself.
     let client = context.client().await?;
@@ -70,6 +73,13 @@ async fn grant(context: &mut Context) -> Result<(), Error> {
         .await
         .map_err(|error| Error::failed(format!("failed to grant lease ({error})")))?;
     context.print(&reply).await
+}
+
+/// Parses a duration, and rounds it up to whole seconds.
+fn parse_seconds(text: &str) -> Result<i64, String> {
+    let time = pintle_goformat::GoDuration::parse(text).ok().filter(|time| time.0 > 0);
+    let time = time.ok_or_else(|| format!("{text:?}: write a time like 30s, 5m or 1h30m"))?;
+    Ok(time.to_std().as_secs_f64().ceil() as i64)
 }
 
 async fn revoke(context: &mut Context) -> Result<(), Error> {

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::session::{Loss, Session, key_value, operation};
 use super::signals::{Signals, signal_name};
 use super::{CONCURRENCY, Command};
+use crate::group_guard::GroupGuard;
 use crate::{Context, Error};
 
 /// The time of the lease if `--ttl` is not positive.
@@ -177,6 +178,12 @@ async fn run(
     }
     let mut child = process.spawn()?;
     let group = Pid::from_child(&child);
+    let guard = kills.then(|| GroupGuard::start(group));
+    if let Some(Err(error)) = &guard {
+        let effect = "the command runs on if this process is killed";
+        let _ =
+            context.write_error_line(format_args!("cannot start /bin/sh ({error}), so {effect}"));
+    }
     if kills {
         forward_signals(group)?;
     }

@@ -31,6 +31,12 @@ pub(super) const COMMAND: Command = Command {
 
 async fn run(context: &mut Context) -> Result<(), Error> {
     let arguments = context.arguments().clone();
+    if context.is_pintle && arguments.words.len() > 2 {
+        let example = "pintle put motd \"hello world\"";
+        return Err(Error::bad_arguments(format!(
+            "put takes a key and one value. Quote a value with spaces: {example}"
+        )));
+    }
     let reads_input = arguments.words.len() == 1 && !arguments.flags.bool("ignore-value");
     let input = match reads_input {
         true => context.read_to_end().await?,

@@ -10,19 +10,19 @@ const AFTER_TERMINATE: u8 = 143;
 
 /// Receives SIGINT and SIGTERM, which from now on do not end the process.
 #[derive(Debug)]
-pub(super) struct Signals {
+pub(crate) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    pub(super) fn new() -> Result<Signals, Error> {
+    pub(crate) fn new() -> Result<Signals, Error> {
         let interrupt = signal(SignalKind::interrupt())?;
         Ok(Signals { interrupt, terminate: signal(SignalKind::terminate())? })
     }
 
     /// Waits for a signal, and returns the exit code that a shell would show after it.
-    pub(super) async fn next(&mut self) -> u8 {
+    pub(crate) async fn next(&mut self) -> u8 {
         tokio::select! {
             _ = self.interrupt.recv() => AFTER_INTERRUPT,
             _ = self.terminate.recv() => AFTER_TERMINATE,
@@ -31,7 +31,7 @@ impl Signals {
 }
 
 /// Returns the name of a signal as Go writes it.
-pub(super) fn signal_name(signal: i32) -> String {
+pub(crate) fn signal_name(signal: i32) -> String {
     let name = match signal {
         1 => "hangup",
         2 => "interrupt",

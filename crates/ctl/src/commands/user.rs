@@ -214,7 +214,7 @@ async fn read_new_password(context: &mut Context, user: &str) -> Result<String, 
     Ok(password)
 }
 
-async fn ask_twice(context: &mut Context, user: &str) -> Result<String, Error> {
+pub(super) async fn ask_twice(context: &mut Context, user: &str) -> Result<String, Error> {
     let line = context.read_hidden_line(&format!("Password of {user}: ")).await?;
     if line.trim_ascii().is_empty() {
         return Err(Error::bad_arguments(EMPTY_PASSWORD));

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use super::x509::{Certificate, is_valid_for_host};
 
@@ -26,6 +27,11 @@ impl CertificateInfo {
     /// Parses a certificate. Returns `None` if it is malformed.
     pub(crate) fn parse(cert: &CertificateDer<'_>) -> Option<CertificateInfo> {
         Certificate::parse(cert).ok().as_ref().map(CertificateInfo::of)
+    }
+
+    /// Parses the first certificate of a PEM file.
+    pub fn from_pem(text: &[u8]) -> Option<CertificateInfo> {
+        Self::parse(&CertificateDer::from_pem_slice(text).ok()?)
     }
 
     pub(super) fn of(cert: &Certificate) -> CertificateInfo {

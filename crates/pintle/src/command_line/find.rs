@@ -18,7 +18,7 @@ const SYNONYMS: [(&[&str], &str); 6] = [
     (&["set"], "put"),
     (&["rm", "delete", "remove"], "del"),
     (&["ls", "list", "keys"], "get --prefix '' --keys-only"),
-    (&["status", "health"], "diagnose"),
+    (&["health"], "diagnose"),
     (&["restore"], "snapshot restore"),
 ];
 

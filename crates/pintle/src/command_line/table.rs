@@ -11,6 +11,8 @@ pub(super) enum Runner {
     Member,
     Ctl,
     Utl,
+    /// A command of `ctl` that sets a cluster up, and has no flags for reaching one.
+    Setup,
     Help,
     Completion,
     ManPage,
@@ -26,23 +28,24 @@ pub(super) struct Command {
 
 /// The first names of all commands by task. The overview describes those of the first list, and
 /// only names those of the second.
-pub(super) const TASKS: [(&str, &[&str], &[&str]); 7] = [
+pub(super) const TASKS: [(&str, &[&str], &[&str]); 8] = [
+    ("Set up a cluster", &["dev", "init", "cert", "grant"], &[]),
     (
         "Keys",
-        &["get", "put", "del", "watch", "lease", "lock"],
-        &["txn", "elect", "export", "import"],
+        &["get", "put", "del", "watch", "lease"],
+        &["lock", "txn", "elect", "export", "import"],
     ),
     (
         "Look at a cluster",
-        &["console", "diagnose", "du", "top"],
-        &["endpoint", "alarm", "quota", "takeover"],
+        &["status", "console", "diagnose"],
+        &["du", "top", "endpoint", "alarm", "quota", "takeover"],
     ),
     (
         "Manage a cluster",
-        &["member", "user", "compaction"],
-        &["role", "auth", "defrag", "move-leader", "downgrade"],
+        &["member", "user"],
+        &["role", "auth", "compaction", "defrag", "move-leader", "downgrade"],
     ),
-    ("Back up and restore", &["snapshot", "backup", "history", "undelete"], &[]),
+    ("Back up and restore", &["snapshot", "backup", "undelete"], &["history"]),
     (
         "Repair stopped members",
         &["check", "recover"],
@@ -51,17 +54,16 @@ pub(super) const TASKS: [(&str, &[&str], &[&str]); 7] = [
     ("Copy and forward", &["make-mirror"], &["gateway", "grpc-proxy", "v2-migration"]),
     (
         "This program",
-        &["context", "completion"],
-        &["help", "options", "version", "install-links", "man-page", "ctl", "utl"],
+        &["context"],
+        &["help", "options", "completion", "version", "install-links", "man-page", "ctl", "utl"],
     ),
 ];
 
-const EXAMPLES: [&str; 5] = [
-    "pintle --data-dir demo.etcd  # runs a member on localhost:2379",
+const EXAMPLES: [&str; 4] = [
+    "pintle dev  # runs a member for trying things",
     "pintle put color blue  # in another terminal",
     "pintle get color",
-    "pintle snapshot save demo.db  # makes a backup",
-    "pintle snapshot restore demo.db --data-dir new.etcd  # for pintle --data-dir new.etcd",
+    "pintle init prod a=10.0.0.1 b=10.0.0.2 c=10.0.0.3  # begins a secure cluster",
 ];
 
 const ABOUT_BACKUPS: &str = "\
@@ -78,7 +80,9 @@ pub(super) fn commands() -> Vec<Command> {
     commands.extend(own_commands());
     commands.extend(services());
     let replaced: Vec<_> = commands.iter().map(|it| it.topic.path.clone()).collect();
-    for (runner, topics) in [(Runner::Ctl, of_ctl), (Runner::Utl, of_utl)] {
+    let [own, setup] = pintle_ctl::own_topics();
+    let of_ctl = [of_ctl, own].concat();
+    for (runner, topics) in [(Runner::Ctl, of_ctl), (Runner::Setup, setup), (Runner::Utl, of_utl)] {
         let topics = topics.into_iter().filter(|topic| !replaced.contains(&topic.path));
         commands.extend(topics.map(|topic| Command { runner, topic }));
     }

@@ -23,6 +23,15 @@ fn expect(command: &mut Command, code: i32, part: &str) -> String {
     text
 }
 
+/// Returns what a new terminal shows, and its device.
+fn open_terminal() -> (BufReader<File>, File) {
+    let mode = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+    let terminal = openpt(mode).expect("there are terminals");
+    unlockpt(&terminal).expect("the terminal is new");
+    let device = ioctl_tiocgptpeer(&terminal, mode).expect("the terminal is unlocked");
+    (BufReader::new(terminal.into()), device.into())
+}
+
 /// A member whose standard error is a terminal.
 struct Member {
     process: Child,
@@ -38,13 +47,10 @@ impl Member {
             "--listen-client-urls={client} --advertise-client-urls={client} \
              --listen-peer-urls={peer} {options}"
         );
-        let mode = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
-        let terminal = openpt(mode).expect("there are terminals");
-        unlockpt(&terminal).expect("the terminal is new");
-        let device = ioctl_tiocgptpeer(&terminal, mode).expect("the terminal is unlocked");
+        let (terminal, device) = open_terminal();
         let process = command(dir, &line).arg0(name).stderr(device).spawn().expect("it starts");
         let flags = format!("--endpoints {client} --command-timeout=1m");
-        Self { process, terminal: BufReader::new(terminal.into()), flags }
+        Self { process, terminal, flags }
     }
 
     fn read_until(&mut self, part: &str) -> String {
@@ -153,5 +159,23 @@ fn help_completion_and_man_page_have_the_commands_of_both_tools() {
             format!("COMP_WORDS=(pintle {words}) COMP_CWORD=2; _pintle; echo [${{COMPREPLY[*]}}]");
         std::fs::write(dir.join("ask"), format!("{script}{ask}")).unwrap();
         expect(Command::new("bash").current_dir(dir.path()).arg("ask"), 0, expected);
+    }
+}
+
+#[test]
+fn control_codes_reach_a_pipe_and_the_terminal_of_etcdctl_only() {
+    let dir = TempDir::new("codes");
+    let member = Member::start(&dir, "pintle", "");
+    let call = |line: &str| command(&dir, &format!("{line} {}", member.flags));
+    expect(&mut call("put k \u{9b}31m"), 0, "OK");
+    expect(&mut call("role add \u{9b}31m"), 0, "\u{9b}31m");
+    for line in ["get k", "export --prefix k", "role list", "ctl get k"] {
+        let (mut terminal, device) = open_terminal();
+        expect(call(line).stdout(device), 0, "");
+        let mut shown = String::new();
+        while !shown.contains("31m") {
+            assert!(terminal.read_line(&mut shown).unwrap() > 0);
+        }
+        assert_eq!(shown.contains("\\u009b31m"), line != "ctl get k", "{line}: {shown:?}");
     }
 }

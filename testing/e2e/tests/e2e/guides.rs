@@ -9,6 +9,7 @@ mod kubeadm;
 mod members;
 mod operator;
 mod patroni;
+mod secure_cluster;
 mod systemd;
 
 use std::cell::RefCell;

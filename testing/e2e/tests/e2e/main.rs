@@ -18,6 +18,7 @@ mod differential;
 mod downgrade;
 mod election;
 mod etcd_tools;
+mod first_day;
 mod gateway;
 mod grpc_proxy;
 mod guides;

@@ -1,6 +1,7 @@
 //! Sizes of prefixes, their quotas, and their export and import.
 
 mod export;
+mod promise;
 mod quotas;
 
 use std::process::Command;

@@ -16,6 +16,11 @@ const DNS: &str = "develop/recipes/dns.md";
 const TEMPLATES: &str = "develop/recipes/templates.md";
 
 #[test]
+fn the_quick_start_prints_what_its_page_shows() {
+    run_pages(&["start/quickstart.md".to_owned()], &[]);
+}
+
+#[test]
 fn the_concepts_print_what_their_pages_show() {
     run_pages(&pages_in("concepts"), &[]);
 }

@@ -8,7 +8,7 @@ use super::{assert_fails, ok, quota_flag, run};
 use crate::timing::TIMEOUT;
 use crate::verdicts::{assert_error, assert_warning};
 
-fn start(rules: &str, flags: &[&str]) -> (Member, TempDir) {
+pub(super) fn start(rules: &str, flags: &[&str]) -> (Member, TempDir) {
     let dir = TempDir::new("quotas");
     let flag = quota_flag(&dir, rules);
     (

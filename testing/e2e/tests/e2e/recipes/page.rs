@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use pintle_e2e::{Member, RunningCommand, Server, TempDir, free_port};
+use pintle_e2e::{RunningCommand, Server, TempDir, free_port};
 
 use crate::takeover::documented_commands::code_blocks;
 use crate::v2::tour::{DOCUMENTED_ADDRESS, session_script};
@@ -58,8 +58,12 @@ fn run_page(pintle: &Server, page: &str, programs: &[&Path]) {
         std::os::unix::fs::symlink(program, bin.join(program.file_name().unwrap())).unwrap();
     }
     std::fs::write(dir.join("variables"), "").unwrap();
-    let member = Member::start(pintle, dir, &["--unsafe-no-fsync"]).unwrap();
-    let (address, dns_port) = (member.endpoint(), free_port().to_string());
+    let [high, low] = free_port().to_be_bytes();
+    let (address, dns_port) = (format!("127.{high}.{low}.1:2379"), free_port().to_string());
+    // The pages begin where the quick start does.
+    let dev = start_shell(&format!("TMPDIR=. exec pintle dev --address {address}"), dir, &address);
+    let is_ready = || dev.stdout().contains("Ctrl-C").then_some(());
+    assert!(pintle_e2e::wait_until(TIMEOUT, is_ready).is_some(), "{}", dev.stderr());
     let mut running: Vec<(RunningCommand, Vec<String>)> = Vec::new();
     for (info, text) in code_blocks(page) {
         let text = text.replace(DOCUMENTED_DNS_PORT, &dns_port);
@@ -81,6 +85,8 @@ fn run_page(pintle: &Server, page: &str, programs: &[&Path]) {
     for (shell, expected) in &running {
         wait_for(shell, expected);
     }
+    drop(running);
+    assert_eq!(dev.interrupt().unwrap().code, 0);
 }
 
 /// Runs a block in a shell of its own. Returns the shell if its last command keeps running.

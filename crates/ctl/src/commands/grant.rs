@@ -1,0 +1,123 @@
+//! `grant`: a user, a role of the same name, and its permission for a prefix.
+//!
+//! The guarantee: it takes only the steps that are missing, so it can be repeated.
+
+use pintle_cli::{FlagKind, flag};
+use pintle_client::ClusterClient;
+use pintle_print::text::quote;
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::authpb::{Permission, UserAddOptions};
+use pintle_proto::etcdserverpb::{
+    AuthRoleAddRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
+    AuthStatusRequest, AuthUserAddRequest, AuthUserGetRequest, AuthUserGrantRoleRequest,
+    AuthUserListRequest,
+};
+use pintle_proto::key_range::with_prefix;
+
+use super::Command;
+use super::user::ask_twice;
+use super::words::exactly;
+use crate::{Context, Error};
+
+/// `grant`.
+pub(super) const COMMAND: Command = Command {
+    usage: "grant [options] <user> <prefix>",
+    short: "Lets an application use the keys with a prefix, and creates its user",
+    long: "Creates a user and a role of the same name, and lets them use the keys with a prefix.\n\
+           The user logs in with a certificate of that name, unless you give it a password.",
+    flags: &[
+        flag("read-only", FlagKind::Bool, "", "allow no writes"),
+        flag("with-password", FlagKind::Bool, "", "ask for a password for the new user"),
+    ],
+    run: Some(|context| Box::pin(run(context))),
+    ..Command::EMPTY
+};
+
+async fn run(context: &mut Context) -> Result<(), Error> {
+    let [name, _] =
+        exactly(context.arguments(), "write grant USER PREFIX, as in: grant app /app/")?;
+    let prefix = context.arguments().bytes(1).unwrap_or_default();
+    if name.is_empty() || name == "root" || name.contains([':', '/']) {
+        let rule = "the user comes first, is not root, and has no colon or slash";
+        return Err(Error::bad_arguments(format!(
+            "{name:?} is no name for an application: {rule}"
+        )));
+    }
+    if prefix.is_empty() {
+        let remedy = "to allow all keys, use `pintle role grant-permission`";
+        return Err(Error::bad_arguments(format!("the prefix is empty: {remedy}")));
+    }
+    let (kind, verbs) = match context.flags().bool("read-only") {
+        true => (Type::Read, "read"),
+        false => (Type::Readwrite, "read and write"),
+    };
+    let (key, range_end) = with_prefix(prefix.clone().into());
+    let client = context.client_with_call_timeout().await?;
+    add_user(context, &client, &name).await?;
+    let has_more =
+        permit(&client, &name, Permission { perm_type: kind.into(), key, range_end }).await?;
+    context.write_line(format_args!(
+        "{name} may {verbs} the keys that begin with {}.",
+        quote(&prefix)
+    ))?;
+    if has_more {
+        context.write_line(format_args!(
+            "It also has other rights: see `pintle user get {name} --detail`."
+        ))?;
+    }
+    if !prefix.ends_with(b"/") {
+        let other = quote(&[&prefix[..], b"le"].concat());
+        context.write_error_line(format_args!(
+            "Warning: without a slash at its end, the prefix also covers keys like {other}."
+        ))?;
+    }
+    // etcd 3.4 does not have this call.
+    if client.read(&AuthStatusRequest {}).await.is_ok_and(|status| !status.enabled) {
+        context.write_error_line(
+            "Warning: authentication is off, so every client may still do everything. To turn it \
+             on, see `pintle help auth enable`.",
+        )?;
+    }
+    Ok(())
+}
+
+async fn add_user(
+    context: &mut Context,
+    client: &ClusterClient,
+    name: &String,
+) -> Result<(), Error> {
+    if client.read(&AuthUserListRequest {}).await?.users.contains(name) {
+        return context.write_line(format_args!("The user {name} exists, and logs in as before."));
+    }
+    let no_password = !context.flags().bool("with-password");
+    let password = if no_password { String::new() } else { ask_twice(context, name).await? };
+    let options = Some(UserAddOptions { no_password });
+    client
+        .write(&AuthUserAddRequest { name: name.clone(), password, options, ..Default::default() })
+        .await?;
+    let means = if no_password { "a certificate of that name" } else { "its password" };
+    context.write_line(format_args!("Created the user {name}, who logs in with {means}."))
+}
+
+/// Gives a user a permission through its role. Returns whether it has further rights.
+async fn permit(
+    client: &ClusterClient,
+    name: &String,
+    permission: Permission,
+) -> Result<bool, Error> {
+    if !client.read(&AuthRoleListRequest {}).await?.roles.contains(name) {
+        client.write(&AuthRoleAddRequest { name: name.clone() }).await?;
+    }
+    let held = client.read(&AuthRoleGetRequest { role: name.clone() }).await?.perm;
+    if !held.contains(&permission) {
+        let perm = Some(permission.clone());
+        client.write(&AuthRoleGrantPermissionRequest { name: name.clone(), perm }).await?;
+    }
+    let roles = client.read(&AuthUserGetRequest { name: name.clone() }).await?.roles;
+    if !roles.contains(name) {
+        client.write(&AuthUserGrantRoleRequest { user: name.clone(), role: name.clone() }).await?;
+    }
+    let is_other =
+        |other: &Permission| other.key != permission.key || other.range_end != permission.range_end;
+    Ok(held.iter().any(is_other) || roles.iter().any(|role| role != name))
+}

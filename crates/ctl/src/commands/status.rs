@@ -1,0 +1,35 @@
+//! `status`: the whole cluster on a few lines.
+
+use pintle_diagnose::Checks;
+use pintle_print::Format;
+
+use super::Command;
+use super::diagnose::examine;
+use super::words::exactly;
+use crate::{Context, Error};
+
+/// `status`.
+pub(super) const COMMAND: Command = Command {
+    usage: "status",
+    short: "Shows the members, their leader and space, alarms, and the age of the backup",
+    long: "Shows the members, their leader and space, alarms, and the age of the backup.\n\
+           LAG is the number of log entries by which a member is behind.\n\
+           The exit code is 1 if the cluster has no leader.",
+    run: Some(|context| Box::pin(run(context))),
+    ..Command::EMPTY
+};
+
+async fn run(context: &mut Context) -> Result<(), Error> {
+    let [] = exactly(context.arguments(), "status takes no argument: use --endpoints")?;
+    if !matches!(context.style().await?.format, Format::Simple | Format::Table) {
+        return Err(Error::bad_feature(
+            "status is for people: use `endpoint status --cluster -w json`",
+        ));
+    }
+    let cluster = examine(context, Checks { keys: false, hashes: false }).await?;
+    if cluster.answering().next().is_none() {
+        return Err(Error::failed(cluster.describe_silence()));
+    }
+    context.write(cluster.overview().as_bytes())?;
+    if cluster.leader().is_some() { Ok(()) } else { Err(Error::reported()) }
+}

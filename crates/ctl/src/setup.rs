@@ -1,0 +1,46 @@
+//! The commands that set a cluster up. They exist only under the name `pintle`.
+//!
+//! Files in reading order: `dev`, `authority`, `host`, `folder`, `init`, `cert`.
+
+mod authority;
+mod cert;
+mod dev;
+mod folder;
+mod host;
+mod init;
+
+use std::path::Path;
+
+use pintle_cli::program::Program;
+
+use crate::Error;
+use crate::commands::{Command, OWN_PROGRAM, Run};
+
+pub(crate) static PROGRAM: Program<Run> = Program {
+    root: Command {
+        usage: "pintle",
+        commands: &[dev::COMMAND, init::COMMAND, cert::COMMAND],
+        ..Command::EMPTY
+    },
+    global_flags: &[],
+    ..OWN_PROGRAM
+};
+
+/// Returns a function that adds a path to an error of the system.
+fn at(path: &Path) -> impl Fn(std::io::Error) -> Error {
+    |error| Error::failed(format!("{}: {}", path.display(), pintle_goformat::os_error_text(&error)))
+}
+
+/// Returns a path as one word for a shell.
+fn shell_word(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+fn random_hex<const BYTES: usize>() -> Result<String, Error> {
+    let mut bytes = [0; BYTES];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Error::failed(format!("no random numbers: {error}")))?;
+    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+}

@@ -1,0 +1,91 @@
+//! A member as the user names it, and its config file.
+
+use std::net::IpAddr;
+
+use crate::Error;
+
+/// A name must fit into a certificate's common name, which has 64 characters.
+const MAX_NAME_LEN: usize = 56;
+
+/// A member. Its name and address need no quotes in a shell.
+pub(super) struct Host {
+    pub(super) name: String,
+    /// An IP address without brackets, or a host name.
+    pub(super) address: String,
+}
+
+impl Host {
+    /// Parses `NAME=ADDRESS`. Neither part may be that of another member.
+    pub(super) fn parse(text: &str, others: &[Host]) -> Result<Self, Error> {
+        let bad = |problem: &str| Error::bad_arguments(format!("{text:?}: {problem}"));
+        let (name, address) =
+            text.split_once('=').ok_or_else(|| bad("write NAME=ADDRESS, as in a=10.0.0.1"))?;
+        check_name(name)?;
+        let address = match address.trim_matches(['[', ']']).parse::<IpAddr>() {
+            Ok(address) if !address.is_unspecified() => address.to_canonical().to_string(),
+            _ if is_host_name(address) => address.to_lowercase(),
+            _ => return Err(bad("give one IP address or host name, without https:// or a port")),
+        };
+        if others.iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
+            return Err(bad("another member has this name"));
+        }
+        if others.iter().any(|other| other.address == address) {
+            return Err(bad(
+                "another member has this address. On one machine, use `pintle dev --members 3`",
+            ));
+        }
+        Ok(Self { name: name.to_owned(), address })
+    }
+
+    fn in_url(&self) -> String {
+        if self.address.contains(':') {
+            format!("[{}]", self.address)
+        } else {
+            self.address.clone()
+        }
+    }
+
+    pub(super) fn client_url(&self) -> String {
+        format!("https://{}:2379", self.in_url())
+    }
+
+    pub(super) fn peer_url(&self) -> String {
+        format!("https://{}:2380", self.in_url())
+    }
+
+    /// Returns the config file, which ends with the lines about the cluster.
+    pub(super) fn config(&self, cluster: &str, has_others: bool) -> String {
+        let host = self.in_url();
+        let listen = if self.address.parse::<IpAddr>().is_ok() { &host } else { "0.0.0.0" };
+        let text =
+            include_str!("etcd.conf.yml").replace("$NAME", &self.name).replace("$HOST", &host);
+        text.replace("$LISTEN", listen).replace("$REJOIN", &has_others.to_string()) + cluster + "\n"
+    }
+}
+
+/// Returns a text for each host, separated by commas.
+pub(super) fn list(hosts: &[Host], text: impl Fn(&Host) -> String) -> String {
+    hosts.iter().map(text).collect::<Vec<_>>().join(",")
+}
+
+/// Checks the name of a member or of an application, which also names a directory.
+pub(super) fn check_name(name: &str) -> Result<(), Error> {
+    if is_plain(name) && name.len() <= MAX_NAME_LEN {
+        return Ok(());
+    }
+    Err(Error::bad_arguments(format!(
+        "the name {name:?} must begin with a letter or digit, and have at most {MAX_NAME_LEN} \
+         letters, digits, dots, dashes and underscores"
+    )))
+}
+
+fn is_plain(text: &str) -> bool {
+    text.starts_with(|letter: char| letter.is_ascii_alphanumeric())
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter))
+}
+
+/// A text that ends with a number, such as `10.0.0.256`, is a mistyped address.
+fn is_host_name(text: &str) -> bool {
+    let ends_with_number = text.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_ok());
+    text.split('.').all(is_plain) && !ends_with_number
+}

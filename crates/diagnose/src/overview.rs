@@ -1,0 +1,110 @@
+//! The summary of a cluster that `pintle status` prints, in 80 columns.
+
+use std::collections::BTreeSet;
+
+use pintle_goformat::human_bytes;
+use pintle_print::finding::Severity;
+use pintle_proto::etcdserverpb::{Member, StatusResponse};
+
+use crate::{Cluster, backups};
+
+const NAME_WIDTH: usize = 16;
+const ADDRESS_WIDTH: usize = 23;
+
+impl Cluster {
+    /// Returns the leader, according to a member whose read a quorum has confirmed.
+    pub fn leader(&self) -> Option<u64> {
+        let confirmed = self.answering().filter(|(state, _)| !matches!(state.read, Some(Err(_))));
+        let statuses = confirmed.map(|(_, status)| status).filter(|status| status.leader != 0);
+        statuses.max_by_key(|status| status.raft_term).map(|status| status.leader)
+    }
+
+    /// Returns the error for a cluster in which nobody has answered.
+    pub fn describe_silence(&self) -> String {
+        let reasons =
+            self.endpoints.iter().map(|state| format!("\n  {}: {}", state.endpoint, state.error));
+        format!("no member reports its status{}", String::from_iter(reasons))
+    }
+
+    /// Returns a line for each member, and some about the whole cluster.
+    pub fn overview(&self) -> String {
+        let mut rows = vec![["MEMBER", "ADDRESS", "ROLE", "LAG", "SPACE"].map(str::to_owned)];
+        rows.extend(self.members().iter().map(|member| self.row(member)));
+        rows[1..].sort();
+        let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
+        let [names, addresses, roles, lags] = [0, 1, 2, 3].map(width);
+        let mut text = String::new();
+        for [name, address, role, lag, space] in &rows {
+            text += &format!(
+                "{name:names$}  {address:addresses$}  {role:roles$}  {lag:>lags$}  {space}\n"
+            );
+        }
+        text += &format!("\nLeader:  {}\n", self.describe_leader());
+        text += &format!("Alarms:  {}\n", self.describe_alarms());
+        text += &format!("Backup:  {}\n", backups::summary(self));
+        let findings = crate::findings(self);
+        if findings.iter().any(|finding| finding.severity != Severity::Info) {
+            text += "\n`pintle diagnose` has warnings, and their remedies.\n";
+        }
+        text
+    }
+
+    fn status_of(&self, member: &Member) -> Option<&StatusResponse> {
+        self.answering()
+            .find(|(state, _)| state.member_id == Some(member.id))
+            .map(|(_, status)| status)
+    }
+
+    fn row(&self, member: &Member) -> [String; 5] {
+        let name = shorten(&self.name(member.id), NAME_WIDTH);
+        let address = member.client_urls.first().and_then(|url| url.split("://").last());
+        let address = shorten(address.unwrap_or("-"), ADDRESS_WIDTH);
+        let Some(status) = self.status_of(member) else {
+            return [name, address, "no answer".into(), "-".into(), "-".into()];
+        };
+        let role = match self.leader() {
+            _ if member.is_learner => "learner",
+            Some(id) if id == member.id => "leader",
+            Some(_) if status.leader != 0 => "follower",
+            _ => "no leader",
+        };
+        let newest = self.answering().map(|(_, status)| status.raft_applied_index).max();
+        let lag = newest.unwrap_or_default() - status.raft_applied_index;
+        let used = human_bytes(status.db_size.unsigned_abs());
+        let space = match status.db_size_quota {
+            quota @ 1.. => format!("{used} of {}", human_bytes(quota.unsigned_abs())),
+            _ => used,
+        };
+        [name, address, role.into(), lag.to_string(), space]
+    }
+
+    fn describe_leader(&self) -> String {
+        if let Some(id) = self.leader() {
+            return shorten(&self.name(id), 4 * NAME_WIDTH);
+        }
+        let count = self.members().iter().filter(|member| !member.is_learner).count();
+        format!(
+            "none. It needs {} of the {count} voting members to run and reach each other.",
+            count / 2 + 1
+        )
+    }
+
+    fn describe_alarms(&self) -> String {
+        let names: BTreeSet<_> =
+            self.alarms.iter().map(|alarm| alarm.alarm().as_str_name()).collect();
+        match (names.is_empty(), self.leader()) {
+            (true, Some(_)) => "none".to_owned(),
+            (true, None) => "unknown without a leader".to_owned(),
+            (false, _) => Vec::from_iter(names).join(", ") + ", so writes are refused",
+        }
+    }
+}
+
+/// Leaves out the middle of a long text, since names tend to differ at one of their ends.
+fn shorten(text: &str, width: usize) -> String {
+    let mut letters: Vec<_> = text.chars().filter(|letter| !letter.is_control()).collect();
+    if let Some(excess @ 1..) = letters.len().checked_sub(width) {
+        letters.splice(width / 2..=width / 2 + excess, ['~']);
+    }
+    letters.into_iter().collect()
+}

@@ -1,0 +1,157 @@
+//! The commands that exist only under the name `pintle`, and commands as people type them.
+
+use std::process::Command;
+
+use pintle_e2e::{RunningCommand, Server, TempDir};
+
+use crate::timing::TIMEOUT;
+
+/// `has TEXT COMMAND` checks the output of a command, and `refuses` also that it fails. `dev`
+/// starts a cluster, which reads the descriptor 3.
+const FUNCTIONS: &str = r#"
+has() { out=$("${@:2}" 2>&1) && grep -F -- "$1" <<<"$out"; }
+refuses() { ! out=$("${@:2}" 2>&1) && grep -F -- "$1" <<<"$out"; }
+await() { until "$@"; do ((SECONDS < 50)); sleep 0.1; done; }
+dev() {
+    mkfifo keys; exec 3<>keys
+    pintle dev --address "$HOST:2379" "$@" <keys >dev.out & DEV=$!
+    await grep Ctrl-C dev.out
+    eval "$(grep export dev.out)"
+    rm keys
+}
+trap 'kill $(jobs -p) || true; wait' EXIT
+"#;
+
+/// Runs a script that must succeed, with an address on loopback that no other test has.
+fn check(script: &str) {
+    let dir = TempDir::new("first-day");
+    std::fs::create_dir(dir.join("tmp")).unwrap();
+    std::os::unix::fs::symlink(Server::pintle().path, dir.join("pintle")).unwrap();
+    let [high, low] = pintle_e2e::free_port().to_be_bytes();
+    let mut shell = Command::new("bash");
+    shell.args(["-exc", &[FUNCTIONS, script].concat()]).current_dir(dir.path()).env_clear();
+    shell.env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()));
+    shell.env("HOME", dir.path()).env("TMPDIR", dir.join("tmp"));
+    shell.env("HOST", format!("127.{high}.{low}.1"));
+    let output =
+        RunningCommand::start(&mut shell, "", dir.path()).unwrap().wait(2 * TIMEOUT).unwrap();
+    assert_eq!(output.code, 0, "{}", output.stderr);
+}
+
+#[test]
+fn dev_stops_and_starts_members_and_leaves_nothing_behind() {
+    check(
+        r#"dev --members 3
+        has m3 pintle member list
+        refuses 'address already in use' pintle dev --address $HOST:2381 --data-dir half
+        echo stop m1 >&3; await grep 'm1 is stopped' dev.out
+        await pintle put color red
+        await has 'no answer' pintle status
+        echo stop m2 >&3
+        await refuses 'has no leader' pintle get color --command-timeout 1s
+        [[ $out != *TLS* ]]
+        await refuses 'needs 2 of the 3' pintle status --command-timeout 1s
+        (($(wc -L <<<"$out") <= 80))
+        echo start m2 >&3
+        await has red pintle get color
+        kill -INT $DEV; wait $DEV
+        rmdir tmp; [[ ! -e half ]]
+        refuses 'connection refused' pintle status"#,
+    );
+}
+
+#[test]
+fn dev_keeps_a_given_directory_and_its_member_does_not_outlive_a_kill() {
+    check(
+        "dev --data-dir kept; pintle put color red
+        member=$(grep -laF $HOST:2380 /proc/[0-9]*/cmdline || true); [[ $member ]]
+        kill -9 $DEV; rm dev.out
+        await refuses '' grep -sa pintle $member
+        refuses 'needs --members 1' pintle dev --address $HOST:3379 --data-dir kept
+        dev --data-dir kept; has red pintle get color",
+    );
+}
+
+#[test]
+fn init_refuses_wrong_input_whole_and_keeps_its_keys_private() {
+    check(
+        r#"refuses 'has this name' pintle init prod a=h1 A=h2
+        refuses 'has this address' pintle init prod a=h1 b=H1
+        refuses 'new directory' pintle init a=h1 b=h2
+        refuses 'must begin' pintle init prod ../a=h1
+        for address in 10.0.0.256 h:2379 https://h 0.0.0.0 'h;id' ''; do
+            refuses 'one IP address' pintle init prod "a=$address"
+        done
+        [[ ! -e prod && ! -e .config ]]
+        pintle init prod no=10.0.0.1 1=fd00::2 c=host.example
+        [[ -z $(find prod -perm /077) ]]
+        for host in prod/hosts/*; do
+            sed "s|/etc/etcd|$host|; s|/var/lib/||" $host/etcd.conf.yml >config
+            pintle --config-file config --check-config
+        done
+        cp -r prod before
+        refuses 'exists already' pintle init prod a=h1
+        refuses 'context prod exists' pintle init tmp/prod a=h1
+        refuses 'exists already' pintle cert client prod root
+        refuses 'has this address' pintle cert member prod 'd=[fd00::2]'
+        diff -r prod before; rmdir tmp"#,
+    );
+}
+
+#[test]
+fn grant_can_be_repeated_and_warns_of_what_it_does_not_limit() {
+    check(
+        r#"dev
+        has 'authentication is off' pintle grant other /other/
+        has '"/apple"' pintle grant other /app
+        yes pw | pintle grant app /app/ --with-password
+        pintle user add root:pw; pintle auth enable
+        export ETCDCTL_USER=root:pw ETCDCTL_DIAL_TIMEOUT=1m
+        before=$(pintle auth status); pintle grant app /app/; [[ $(pintle auth status) = $before ]]
+        has 'other rights' pintle grant app /shared/ --read-only
+        ETCDCTL_USER=app:pw
+        pintle put /app/a 1; pintle get /shared/a
+        refuses denied pintle put /shared/a 1
+        refuses denied pintle get /apple"#,
+    );
+}
+
+#[test]
+fn only_the_name_pintle_reads_arguments_as_people_type_them() {
+    check(
+        "dev
+        refuses Quote pintle put motd hello world
+        pintle ctl put motd hello world
+        has 'TTL(90s)' pintle lease grant 1m30s
+        refuses 'bad TTL' pintle ctl lease grant 30s
+        refuses 'unknown command' pintle ctl status
+        has --backup-url pintle diagnose",
+    );
+}
+
+#[test]
+fn a_command_under_a_lock_does_not_outlive_a_kill_of_pintle() {
+    check(
+        r#"dev; mkfifo pipe
+        pintle lock --kill-on-loss l -- sh -c 'trap "" TERM; echo; sleep 90; echo late' >pipe &
+        { read -r; kill -9 $!; [[ -z $(cat) ]]; } <pipe"#,
+    );
+}
+
+#[test]
+fn lease_and_lock_leave_a_frozen_member() {
+    check(
+        r#"dev --members 3
+        echo stop m1 >&3; await grep 'm1 is stopped' dev.out
+        await has granted pintle lease grant 9
+        # Only m2 is there when they connect.
+        export ETCDCTL_ENDPOINTS=$HOST:2379,$HOST:2381
+        pintle lease keep-alive $(cut -d' ' -f2 <<<"$out") >lease &
+        pintle lock --ttl 9 l >lock & lock=$!
+        await grep TTL lease; await grep l/ lock
+        echo start m1 >&3; await env ETCDCTL_ENDPOINTS=$HOST:2379 pintle get a
+        kill -STOP $(grep -laP "$PWD/.*/m[2]" /proc/[0-9]*/cmdline | cut -d/ -f3)
+        await awk "END { exit NR < $(wc -l <lease) + 4 }" lease
+        kill $lock; wait $lock"#,
+    );
+}

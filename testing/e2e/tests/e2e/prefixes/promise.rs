@@ -1,0 +1,100 @@
+//! The promise of quotas: a program under an enforced rule cannot stop the writes of the others.
+//! `PINTLE_SEEDS` sets the number of random rule files.
+
+use pintle_e2e::{Cluster, Server, TempDir};
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+
+use super::quotas::start;
+use super::{assert_fails, ok, quota_flag, run};
+
+const PREFIXES: [&str; 3] = ["/app/", "/app/in/", "/app/in/deep/"];
+const WRITERS: usize = 16;
+/// Together, the writers try to write the store's quota several times.
+const WRITES: usize = 100;
+const QUOTA: &str = "--quota-backend-bytes=8000000";
+
+fn random_rules(random: &mut Random) -> String {
+    let mut rules = "- { prefix: /other/, bytes: 1kB }\n".to_owned();
+    for pattern in [["/app/", "/*/"][random.index(2)], "/app/*/", "/app/in/deep/"] {
+        let is_outermost = rules.lines().count() == 1;
+        let bytes = 200 + random.below(300);
+        let more = ["", "", "history-bytes: 500kB,", "keys: 5,"][random.index(4)];
+        let enforce = is_outermost || random.chance(1, 2);
+        if is_outermost || random.chance(2, 3) {
+            rules += &format!(
+                "- {{ prefix: {pattern}, bytes: {bytes}kB, {more} enforce: {enforce} }}\n"
+            );
+        }
+    }
+    rules
+}
+
+/// Writes in one of several manners. Returns the number of refusals by a quota.
+fn run_away(cluster: &Cluster, mut random: Random) -> usize {
+    let (at, prefix) = (random.index(cluster.size()), PREFIXES[random.index(3)]);
+    let (keys, manner) = ([1, 1, 3, 1000][random.index(4)], random.index(3));
+    let mut refusals = 0;
+    for number in 0..WRITES {
+        let key = bytes::Bytes::from(format!("{prefix}{}", random.below(keys)));
+        let ignore_value = manner == 1 && number > 0;
+        let value = vec![0; if ignore_value { 0 } else { random.index(80_000) }].into();
+        if let Err(error) = cluster
+            .call(at, &PutRequest { key: key.clone(), value, ignore_value, ..Default::default() })
+        {
+            refusals += usize::from(error.message.contains("quota of prefix"));
+        }
+        if manner == 2 {
+            cluster.call_until_ok(at, &DeleteRangeRequest { key, ..Default::default() }).unwrap();
+        }
+        if refusals == 10 {
+            break;
+        }
+    }
+    refusals
+}
+
+#[test]
+fn no_writer_under_random_rules_stops_the_others() {
+    for seed in 0..std::env::var("PINTLE_SEEDS").map_or(4, |text| text.parse().unwrap()) {
+        let (mut random, dir) = (Random::new(seed), TempDir::new("rules"));
+        let rules = random_rules(&mut random);
+        let pintle = Server::pintle();
+        let members = vec![&pintle; [1, 3][seed as usize % 2]];
+        let cluster =
+            &Cluster::start("promise", &members, &[QUOTA, &quota_flag(&dir, &rules)]).unwrap();
+        let refusals: usize = std::thread::scope(|scope| {
+            let randoms = [(); WRITERS].map(|()| random.split());
+            let writers = randoms.map(|random| scope.spawn(move || run_away(cluster, random)));
+            writers.into_iter().map(|writer| writer.join().unwrap()).sum()
+        });
+        for key in ["/other/a", "/other/a", "/other/a", "free"] {
+            let put = cluster.call(0, &PutRequest { key: key.into(), ..Default::default() });
+            assert!(
+                put.is_ok() && refusals > 0,
+                "seed {seed}, {refusals} refusals: {put:?}\n{rules}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_full_prefix_takes_writes_again_once_it_is_emptied() {
+    let (member, _dir) = start("- { prefix: a/, bytes: 10kB, history-bytes: 20kB }", &[]);
+    let put = |key| format!("put a/{key} {}", "x".repeat(4990));
+    for key in [1, 1, 2, 2] {
+        ok(&member, &put(key));
+    }
+    assert_fails(run(&member, &put(3), ""), "delete keys");
+    ok(&member, "del --prefix a/");
+    ok(&member, &put(3));
+}
+
+#[test]
+fn diagnose_finds_that_keys_without_a_slash_have_filled_the_store() {
+    let (member, _dir) = start("", &["--quota-backend-bytes=1000000"]);
+    ok(&member, "put small/a 1");
+    while run(&member, "put large", &"x".repeat(300_000)).code == 0 {}
+    let report = run(&member, "diagnose", "").stdout;
+    assert!(report.contains("are keys outside any directory"), "{report}");
+}
