@@ -105,6 +105,15 @@ impl Subchannel {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn open_connection(&self) -> Option<Arc<Connection>> {
+        match &*self.state() {
+            SubchannelState::Ready(connection) if !connection.is_closed() => {
+                Some(Arc::clone(connection))
+            }
+            _ => None,
+        }
+    }
+
     /// Removes a broken connection.
     fn reset_connection(&self, connection: &Arc<Connection>) {
         let mut state = self.state();
@@ -229,9 +238,12 @@ impl Channel {
         matches!(self.inner.policy, Policy::PickFirst)
     }
 
-    /// Connects now, if the channel stays with one endpoint.
-    pub(crate) async fn connect_first(&self) -> Result<(), Error> {
-        if self.picks_first() { self.inner.pick_first().await.map(drop) } else { Ok(()) }
+    /// Connects now, if the channel stays with one endpoint. Returns whether the connection is new.
+    pub(crate) async fn connect_first(&self) -> Result<bool, Error> {
+        if !self.picks_first() || self.inner.current().open_connection().is_some() {
+            return Ok(false);
+        }
+        self.inner.pick_first().await.map(|_| true)
     }
 
     /// Lets the next call go to the next endpoint, if the channel stays with one.
@@ -354,10 +366,8 @@ impl Inner {
         let endpoint_count = self.subchannels().len();
         for _ in 0..endpoint_count {
             let subchannel = self.current();
-            if let SubchannelState::Ready(connection) = &*subchannel.state()
-                && !connection.is_closed()
-            {
-                return Ok((Arc::clone(&subchannel), Arc::clone(connection)));
+            if let Some(connection) = subchannel.open_connection() {
+                return Ok((subchannel, connection));
             }
             match self.dial(&subchannel.endpoint, false).await {
                 Ok(connection) => {

@@ -195,7 +195,10 @@ impl ClusterClient {
         &self,
         call: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        self.channel.connect_first().await?;
+        if self.channel.connect_first().await? {
+            // A restored etcd would wait for the log index in the old token.
+            self.login.forget_token().await;
+        }
         let result = self.limit(call).await;
         if result.as_ref().is_err_and(Error::needs_new_connection) {
             self.channel.leave_endpoint();

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use pintle_proto::etcdserverpb::request_op::Request;
@@ -95,8 +96,9 @@ impl KeyWriter {
         let mut outcomes = Vec::new();
         let mut parts = vec![batch];
         let mut retries = 0;
+        let mut in_doubt = HashMap::new();
         while let Some(part) = parts.pop() {
-            match (self.try_write(part).await, part) {
+            match (self.try_write(part, &mut in_doubt).await, part) {
                 (Ok(Some(found)), _) => outcomes.extend(found),
                 (Ok(None), _) => parts.push(part),
                 (Err(Error::Status { code: Code::NotFound, .. }), [only])
@@ -124,7 +126,12 @@ impl KeyWriter {
     }
 
     /// Returns `None` if another client has changed one of the keys since they were read.
-    async fn try_write(&self, puts: &[ConditionalPut]) -> Result<Option<Vec<PutOutcome>>, Error> {
+    /// `in_doubt` has the outcomes of the puts whose replies were lost.
+    async fn try_write(
+        &self,
+        puts: &[ConditionalPut],
+        in_doubt: &mut HashMap<Bytes, PutOutcome>,
+    ) -> Result<Option<Vec<PutOutcome>>, Error> {
         let (mut outcomes, mut txn) = (Vec::new(), TxnRequest::default());
         let current = self.read_current(puts).await?;
         for (ConditionalPut { put, replaces }, current) in puts.iter().zip(current) {
@@ -141,11 +148,17 @@ impl KeyWriter {
                 txn.compare.extend(replaces.map(|_| has_revision(put.key.clone(), revision)));
                 txn.success.push(RequestOp { request: Some(Request::RequestPut(put.clone())) });
             }
-            outcomes.push(outcome);
+            let earlier = in_doubt.get(&put.key).filter(|_| outcome == PutOutcome::Unchanged);
+            outcomes.push(earlier.cloned().unwrap_or(outcome));
         }
-        let is_done =
-            self.is_dry_run || txn.success.is_empty() || self.client.write(&txn).await?.succeeded;
-        Ok(is_done.then_some(outcomes))
+        if self.is_dry_run || txn.success.is_empty() {
+            return Ok(Some(outcomes));
+        }
+        let reply = self.client.write(&txn).await;
+        if reply.as_ref().is_err_and(Error::needs_new_connection) {
+            in_doubt.extend(puts.iter().map(|wanted| wanted.put.key.clone()).zip(outcomes.clone()));
+        }
+        Ok(reply?.succeeded.then_some(outcomes))
     }
 
     async fn read_current(&self, puts: &[ConditionalPut]) -> Result<Vec<Option<KeyValue>>, Error> {
@@ -176,7 +189,7 @@ impl KeyWriter {
 }
 
 /// Returns the condition that a key was last changed at a revision, or is missing for 0.
-pub fn has_revision(key: bytes::Bytes, revision: i64) -> Compare {
+pub fn has_revision(key: Bytes, revision: i64) -> Compare {
     let target_union = Some(TargetUnion::ModRevision(revision));
     Compare { key, target: CompareTarget::Mod.into(), target_union, ..Compare::default() }
 }

@@ -228,11 +228,13 @@ async fn repeats_a_call_with_a_new_token() {
         }),
         (_, "0") => error_response("16", "etcdserver: invalid auth token"),
         (_, "1") => error_response("3", "etcdserver: revision of auth store is old"),
+        (_, "2") => error_response("14", "etcdserver: request timed out"),
         _ => ok_response(&range_response("for you")),
     });
     let user = Some(User { name: "root".to_owned(), password: "secret".to_owned() });
     let client =
         ClusterClient::pick_first(Options { user, ..options(&[address]) }).expect("it is valid");
+    client.get("k").await.expect_err("only the next connection has a new token");
     assert_eq!(client.get("k").await.expect("the server responds").kvs[0].value, "for you");
     server.abort();
 }

@@ -72,7 +72,11 @@ impl Watcher {
     /// Returns the events of the next response, which may have none. Unlike [`Watcher::next`], it
     /// fails if the connection breaks.
     pub async fn next_events(&mut self) -> Result<Vec<Event>, Error> {
-        let response = self.try_next().await?;
+        let response = match self.stream {
+            Some(_) => self.try_next().await?,
+            // The time limit of a call applies to the confirmation.
+            None => self.client.clone().limit(self.try_next()).await?,
+        };
         match response.canceled {
             true => Err(Error::Canceled(cancel_reason(&response))),
             false => Ok(response.events),

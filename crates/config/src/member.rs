@@ -496,7 +496,7 @@ fn raft(settings: &Settings) -> RaftOptions {
     let tick_ms = settings.uint("heartbeat-interval");
     RaftOptions {
         tick: Duration::from_millis(tick_ms),
-        election_ticks: (settings.uint("election-timeout") / tick_ms)
+        election_ticks: (settings.uint("election-timeout") / tick_ms.max(1))
             .try_into()
             .unwrap_or(u32::MAX),
         initial_election_tick_advance: settings.flag("initial-election-tick-advance"),

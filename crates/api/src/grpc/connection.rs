@@ -7,7 +7,8 @@
 //!   counted or logged is in a guard.
 //! - Each woken call is polled once per round. So the puts of one round share a step of the raft
 //!   loop, and their replies share a write.
-//! - A connection yields after 2 ms of work, and the connections of one address after 32 polls .
+//! - A connection yields after 2 ms of work, and the connections of one address after 32 polls
+//!   (`address_turns`).
 //! - Response headers and trailers of successful calls are encoded once. Message bodies up to 4 KiB
 //!   are copied behind their frame headers; larger ones are written from where they are.
 //! - A read buffer is shared by all connections of a thread. A connection only keeps incomplete

@@ -600,3 +600,18 @@ fn serves_clients_if_systemd_cannot_be_notified() {
         assert_eq!(status.signal(), Some(15), "it was there until it was told to end");
     }
 }
+
+#[test]
+fn wrong_flags_of_a_member_and_of_the_services_are_named() {
+    for (line, error) in [
+        ("--check-config --heartbeat-interval=0", "must be >0"),
+        ("gateway start --endpoint=a:1", "unknown flag: --endpoint\nDid you mean --endpoints?"),
+        ("gateway start --retry-delay x", "flag: time: invalid duration \"x\""),
+        ("grpc-proxy start --listen-addr", "flag needs an argument: --listen-addr"),
+        ("v2-migration start -x", "unknown shorthand flag: 'x' in -x"),
+    ] {
+        let output = run(&Vec::from_iter(line.split(' ')), &[]);
+        let shown = text(&[output.stdout, output.stderr].concat());
+        assert!(output.status.code() == Some(1) && shown.contains(error), "{line}: {shown}");
+    }
+}

@@ -30,7 +30,9 @@ impl LeaseRule {
     /// Returns the end of a sentence about the keys with a lease.
     pub(super) fn description(self) -> &'static str {
         match self {
-            Self::Keep => "have a lease. They end with it, and are skipped if it has ended",
+            Self::Keep => {
+                "have a lease. They end with it, and are skipped if it has ended. So are locks"
+            }
             Self::Drop => "have a lease. They are imported without it, and will not expire",
             Self::Skip => {
                 "have a lease, and are skipped. --leases=keep imports them with it, and \
