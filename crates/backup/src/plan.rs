@@ -188,7 +188,8 @@ impl Routes<'_> {
         runs.filter_map(Run::end).map(|end| end.revision).max().unwrap_or(0)
     }
 
-    /// Returns whether a run has a part of the newest point of a history that may be the owner.
+    /// Returns whether a run has a part of the newest point of its history. That may be the last
+    /// copy even if the history has a successor, which may have no base yet, or older data.
     pub fn has_newest_point(&self, run: RunId) -> bool {
         let history = self.run(run).history;
         let newest = self
@@ -196,8 +197,7 @@ impl Routes<'_> {
             .iter()
             .filter(|route| route.history == history)
             .max_by_key(|route| route.rank());
-        self.catalog.contenders().contains(&history)
-            && newest.is_some_and(|route| route.has_run(run))
+        newest.is_some_and(|route| route.has_run(run))
     }
 
     /// `owner` is `None` if the user has chosen a run.

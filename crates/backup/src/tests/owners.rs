@@ -391,3 +391,12 @@ fn a_backup_on_request_does_not_hide_that_a_member_lacks_the_key_of_the_log() {
     let checked = place.catalog().check_newest_base(&place.store, 1);
     assert!(matches!(checked, Err(Error::UnknownKey(_))), "{checked:?}");
 }
+
+#[test]
+fn the_newest_run_of_a_cluster_stays_protected_when_it_has_a_successor() {
+    let mut place = Place::new();
+    place.start(1, 1).work(3);
+    place.start_restored(2, 1);
+    let catalog = place.catalog();
+    assert!(Routes::find(&place.store, &catalog).unwrap().has_newest_point(catalog.runs[0].id));
+}
