@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -78,12 +78,14 @@ struct Inner {
 }
 
 /// The choice of an endpoint for a call, with the names that gRPC has for it.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) enum Policy {
     /// Connections run on this runtime, independent of the callers' runtimes.
     RoundRobin(Handle),
     /// See [`crate::ClusterClient::pick_first`].
     PickFirst,
+    /// See [`crate::ClusterClient::with_one_connection`].
+    OneConnection { is_used: AtomicBool },
 }
 
 #[derive(Debug)]
@@ -235,7 +237,7 @@ impl Channel {
     }
 
     fn picks_first(&self) -> bool {
-        matches!(self.inner.policy, Policy::PickFirst)
+        !matches!(self.inner.policy, Policy::RoundRobin(_))
     }
 
     /// Connects now, if the channel stays with one endpoint. Returns whether the connection is new.
@@ -284,7 +286,9 @@ impl Channel {
         loop {
             let (subchannel, connection) = match &self.inner.policy {
                 Policy::RoundRobin(runtime) => Inner::pick(&self.inner, runtime).await,
-                Policy::PickFirst => Box::pin(self.inner.pick_first()).await?,
+                Policy::PickFirst | Policy::OneConnection { .. } => {
+                    Box::pin(self.inner.pick_first()).await?
+                }
             };
             attempts -= 1;
             match connection.call(path, metadata, &self.inner.options).await {
@@ -368,6 +372,11 @@ impl Inner {
             let subchannel = self.current();
             if let Some(connection) = subchannel.open_connection() {
                 return Ok((subchannel, connection));
+            }
+            if let Policy::OneConnection { is_used } = &self.policy
+                && is_used.swap(true, Ordering::Relaxed)
+            {
+                return Err(Error::lost("the connection has ended"));
             }
             match self.dial(&subchannel.endpoint, false).await {
                 Ok(connection) => {

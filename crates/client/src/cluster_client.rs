@@ -85,7 +85,17 @@ impl ClusterClient {
     /// stays with one endpoint until a call fails there, and fails at once if none is reachable. It
     /// repeats only calls that were not executed.
     pub fn pick_first(options: Options) -> Result<ClusterClient, Error> {
-        let channel = Channel::with_policy(options.for_channel(), None, Policy::PickFirst)?;
+        Self::with_policy(options, Policy::PickFirst)
+    }
+
+    /// Like [`ClusterClient::pick_first`], but all calls fail once the first connection has ended.
+    /// What the caller has learned about the server thus holds for its later calls.
+    pub fn with_one_connection(options: Options) -> Result<ClusterClient, Error> {
+        Self::with_policy(options, Policy::OneConnection { is_used: false.into() })
+    }
+
+    fn with_policy(options: Options, policy: Policy) -> Result<ClusterClient, Error> {
+        let channel = Channel::with_policy(options.for_channel(), None, policy)?;
         let client = ClusterClient::new(channel, options.user, None)?;
         Ok(client.with_call_timeout(Some(options.request_timeout)))
     }

@@ -240,6 +240,18 @@ async fn repeats_a_call_with_a_new_token() {
 }
 
 #[tokio::test]
+async fn a_client_with_one_connection_makes_no_second_one() {
+    let (listener, address) = bind().await;
+    let server = serve(listener, |_, _, _| ok_response(&range_response("v")));
+    let client = ClusterClient::with_one_connection(options(&[address])).expect("it is valid");
+    client.get("k").await.expect("the server responds");
+    client.get("k").await.expect("the connection is open");
+    client.reconnect();
+    assert!(matches!(client.get("k").await, Err(Error::Lost(_))));
+    server.abort();
+}
+
+#[tokio::test]
 async fn reports_failed_authentication_and_continues_if_auth_is_disabled() {
     for (code, message) in [
         ("3", "etcdserver: authentication failed, invalid user ID or password"),

@@ -89,7 +89,7 @@ impl Admin {
         }
         let (endpoints, mut options) = (vec![url], self.options.clone());
         options.tls.remote_address = remote_address;
-        ClusterClient::pick_first(pintle_client::Options { endpoints, user, ..options })
+        ClusterClient::with_one_connection(pintle_client::Options { endpoints, user, ..options })
             .map_err(explain)
     }
 
