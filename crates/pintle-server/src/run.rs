@@ -288,11 +288,16 @@ async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
 }
 
 /// Fails if the member list has none of the advertised URLs, also after the member has caught up,
-/// and no other member reaches it at the listed ones.
+/// and no other member reaches it at the listed ones. The only voter goes on, since nobody else
+/// could correct the list.
 async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error> {
     let advertised: Vec<_> = config.advertise.peer.iter().map(ToString::to_string).collect();
     let differing_entry = || {
-        let own = node.membership().list().into_iter().find(|it| it.id == node.member_id());
+        let members = node.membership().list();
+        if members.iter().all(|it| it.is_learner || it.id == node.member_id()) {
+            return None;
+        }
+        let own = members.into_iter().find(|it| it.id == node.member_id());
         let is_reached = !node.membership().callers().is_empty();
         own.filter(|own| !is_reached && !pintle_net::have_common_url(&own.peer_urls, &advertised))
     };
