@@ -236,11 +236,13 @@ mod tests {
         after(2).await;
         counter.received(&[response(12), response(13)], 50);
         counter.sent(&append(13, 0), 50);
+        after(50).await;
+        counter.sent(&append(13, 1), 50);
         after(8).await;
-        counter.received(&[response(13)], 50);
+        counter.received(&[response(14)], 50);
         counter.failed();
         let stats = counter.stats();
-        assert_eq!((stats.successes, stats.failures), (3, 1));
+        assert_eq!((stats.successes, stats.failures), (4, 1));
         let latency = stats.latency.expect("two appends were timed");
         let times = [latency.minimum, latency.maximum, latency.last, latency.average];
         assert_eq!(times.map(f64::round), [4.0, 8.0, 8.0, 6.0]);
