@@ -16,7 +16,7 @@ const TIME_LIMIT: Duration = Duration::from_millis(500);
 /// The beginning of the answer of a waiting member.
 const WAITING: &str = "this member waits";
 /// The answer to this needs no login, which would need a leader.
-const HEALTH_PATH: &str = "/health?exclude=NOSPACE";
+const HEALTH_PATH: &str = "/health";
 const NO_LEADER: &str = "RAFT NO LEADER";
 
 /// Returns a line for each endpoint that waits, with its reason.
@@ -39,7 +39,9 @@ async fn ask_all(context: &mut Context) -> Option<Vec<String>> {
         let options = HttpOptions { tls: tls.clone(), ..HttpOptions::default() };
         questions.spawn(async move {
             let client = HttpClient::new(vec![endpoint.clone()], options).ok()?;
-            let answer = timeout(TIME_LIMIT, client.send(Method::GET, path, &[])).await;
+            let answer =
+                timeout(TIME_LIMIT, client.send(Method::GET, path, &[("exclude", "NOSPACE")]))
+                    .await;
             let text =
                 String::from_utf8_lossy(&answer.ok()?.ok()?.body).replace(char::is_control, "");
             if text.contains(NO_LEADER) {

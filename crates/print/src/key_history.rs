@@ -148,6 +148,7 @@ impl Printable for Undeleted {
             .number("restored", self.restored.len() as u64)
             .number("existing", self.existing)
             .number("without_lease", self.without_lease)
+            .number("locks", self.locks)
             .bool("dry_run", self.is_dry_run)
             .raw("keys", &names(&self.restored))
             .raw("deleted_later", &names(&self.deleted_later))

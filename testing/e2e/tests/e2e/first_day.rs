@@ -133,8 +133,10 @@ fn only_the_name_pintle_reads_arguments_as_people_type_them() {
 fn a_command_under_a_lock_does_not_outlive_a_kill_of_pintle() {
     check(
         r#"dev; mkfifo pipe
-        pintle lock --kill-on-loss l -- sh -c 'trap "" TERM; echo; sleep 90; echo late' >pipe &
-        { read -r; kill -9 $!; [[ -z $(cat) ]]; } <pipe"#,
+        pintle lock --kill-on-loss l -- sh -c 'trap "" TERM; echo $$; sleep 90; echo late' >pipe &
+        exec <pipe; read -r group
+        await grep -qsaP "guard\x00$group\x00" /proc/[0-9]*/cmdline
+        kill -9 $!; [[ -z $(cat) ]]"#,
     );
 }
 
