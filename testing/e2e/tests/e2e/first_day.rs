@@ -56,7 +56,7 @@ fn dev_stops_and_starts_members_and_leaves_nothing_behind() {
         await has red pintle get color
         kill -INT $DEV; wait $DEV
         rmdir tmp; [[ ! -e half ]]
-        refuses 'connection refused' pintle status"#,
+        refuses 'Connection refused' pintle status"#,
     );
 }
 
