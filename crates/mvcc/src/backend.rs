@@ -99,6 +99,8 @@ pub struct PendingWrites {
     pub bytes: usize,
     /// Whether the buffer must be sealed before a compaction continues.
     pub blocks_compaction: bool,
+    /// Whether a compaction has deleted records, whose space the commit frees.
+    pub frees_space: bool,
 }
 
 impl Backend {
@@ -174,7 +176,12 @@ impl Backend {
     pub fn pending(&self) -> PendingWrites {
         let buffers = self.buffers();
         let WriteBuffer { ops, bytes, retained_bytes, .. } = buffers.active;
-        PendingWrites { ops, bytes, blocks_compaction: retained_bytes >= MAX_RETAINED_BYTES }
+        PendingWrites {
+            ops,
+            bytes,
+            blocks_compaction: retained_bytes >= MAX_RETAINED_BYTES,
+            frees_space: !buffers.active.deleted_records().is_empty(),
+        }
     }
 
     /// Returns the size of all writes that are not committed yet.

@@ -263,6 +263,9 @@ impl RaftLoop {
         let now = self.now;
         let pending = self.parts.state.views().backend.pending();
         let unsealed_bytes = pending.bytes.max(self.pending_applies.unsealed_bytes);
+        if pending.frees_space {
+            self.db_commits.end_deferral();
+        }
         let due = self.db_commits.is_seal_due(now, unsealed_bytes)
             || self.parts.state.views().may_fill_quota(pending.bytes)
             || pending.blocks_compaction
