@@ -13,6 +13,8 @@ use super::cost::Cost;
 use super::ledger::quoted;
 
 const TIMES_FREE_SPACE: u64 = 4;
+/// A prefix with less than the store's quota divided by this is not what fills the store.
+const SMALL_SHARE: u64 = 100;
 
 impl Quotas {
     /// Returns the reason for refusing a write whose costs are reserved, if there is one.
@@ -35,15 +37,15 @@ impl Quotas {
             let mut ledger = self.ledger();
             let account = ledger.account(prefix);
             let used = account.measured.map_or(Usage::default(), |(used, _)| used);
-            let (unlimited, what) = match limits.is_enforced {
-                true => (used.history_bytes, "old versions"),
-                false => (used.total_bytes(), "keys and old versions"),
+            let (unlimited, what, first_step) = match limits.is_enforced {
+                true => (used.history_bytes, "old versions", ""),
+                false => (used.total_bytes(), "keys and old versions", "delete keys and "),
             };
-            if unlimited > most {
+            if unlimited > most.max(quota / SMALL_SHARE) {
                 account.refused += 1;
                 return Ok(Some(format!(
                     "pintle: quota of prefix {} exceeded: its {what} are about to fill the store; \
-                     compact the store, or shorten its retention",
+                     {first_step}compact the store, or shorten its retention",
                     quoted(prefix)
                 )));
             }
