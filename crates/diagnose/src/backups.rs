@@ -26,7 +26,7 @@ pub(crate) fn summary(cluster: &Cluster) -> String {
     let newest = times.fold(0.0, f64::max);
     let age = (cluster.now as f64 - newest).max(0.0);
     if findings.is_empty() {
-        "none found. A member makes backups if it has --backup-url.".to_owned()
+        "no member that answers has --backup-url".to_owned()
     } else if newest == 0.0 {
         "nothing from the running members yet".to_owned()
     } else if findings.iter().all(|finding| finding.severity == Severity::Info) {

@@ -37,8 +37,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let [name, _] =
         exactly(context.arguments(), "write grant USER PREFIX, as in: grant app /app/")?;
     let prefix = context.arguments().bytes(1).unwrap_or_default();
-    if name.is_empty() || name == "root" || name.contains([':', '/']) {
-        let rule = "the user comes first, is not root, and has no colon or slash";
+    if name.is_empty() || name == "root" || name.contains([':', '/', ' ']) {
+        let rule = "the user comes first, is not root, and has no colon, slash or space";
         return Err(Error::bad_arguments(format!(
             "{name:?} is no name for an application: {rule}"
         )));
@@ -53,16 +53,18 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     };
     let (key, range_end) = with_prefix(prefix.clone().into());
     let client = context.client_with_call_timeout().await?;
+    let permission = Permission { perm_type: kind.into(), key, range_end };
+    check_role(&client, &name, &permission).await?;
     add_user(context, &client, &name).await?;
-    let has_more =
-        permit(&client, &name, Permission { perm_type: kind.into(), key, range_end }).await?;
+    let has_more = permit(&client, &name, permission).await?;
     context.write_line(format_args!(
         "{name} may {verbs} the keys that begin with {}.",
         quote(&prefix)
     ))?;
     if has_more {
         context.write_line(format_args!(
-            "It also has other rights: see `pintle user get {name} --detail`."
+            "It keeps its other rights, which may allow more for these keys too. See them with\n\
+             `pintle user get {name} --detail`, and end one with `pintle role revoke-permission`."
         ))?;
     }
     if !prefix.ends_with(b"/") {
@@ -81,12 +83,39 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     Ok(())
 }
 
+/// Fails if the user would get the rights of a role that only happens to have its name.
+async fn check_role(
+    client: &ClusterClient,
+    name: &String,
+    permission: &Permission,
+) -> Result<(), Error> {
+    if !client.read(&AuthRoleListRequest {}).await?.roles.contains(name) {
+        return Ok(());
+    }
+    let held = client.read(&AuthRoleGetRequest { role: name.clone() }).await?.perm;
+    let has_role = client.read(&AuthUserListRequest {}).await?.users.contains(name)
+        && client.read(&AuthUserGetRequest { name: name.clone() }).await?.roles.contains(name);
+    if has_role || held.iter().all(|other| other == permission) {
+        return Ok(());
+    }
+    Err(Error::failed(format!(
+        "a role {name} exists with other rights, which the user would get: choose another name, or \
+         delete that role if nobody needs it"
+    )))
+}
+
 async fn add_user(
     context: &mut Context,
     client: &ClusterClient,
     name: &String,
 ) -> Result<(), Error> {
     if client.read(&AuthUserListRequest {}).await?.users.contains(name) {
+        if context.flags().bool("with-password") {
+            context.write_error_line(format_args!(
+                "Warning: no password was set. If {name} has none, run `pintle user delete {name}` \
+                 and `pintle role delete {name}`, and grant its prefixes again."
+            ))?;
+        }
         return context.write_line(format_args!("The user {name} exists, and logs in as before."));
     }
     let no_password = !context.flags().bool("with-password");

@@ -17,7 +17,7 @@ use super::{Item, from_base64};
 type Take<'a> = dyn FnMut(Result<Item, String>) -> Result<(), String> + 'a;
 
 /// An element as `consul kv import` takes it: names are in any case, only the key is needed, and
-/// unknown fields are ignored.
+/// unknown fields beside a value are ignored.
 #[derive(Deserialize)]
 pub(super) struct ConsulKey(serde_json::Map<String, Value>);
 
@@ -41,6 +41,20 @@ impl ConsulKey {
             return Err(
                 "this list is not from Consul: import the original output instead".to_owned()
             );
+        }
+        if self.field("key").is_none() {
+            return Err("an element has no field \"key\"".to_owned());
+        }
+        // A misspelled name would erase the value that the key has.
+        let is_known = |field: &&String| {
+            ["key", "flags", "namespace", "partition"]
+                .iter()
+                .any(|name| field.eq_ignore_ascii_case(name))
+        };
+        if !self.0.keys().any(|field| field.eq_ignore_ascii_case("value"))
+            && let Some(other) = self.0.keys().find(|field| !is_known(field))
+        {
+            return Err(format!("an element has the unknown field {other:?}, and no \"value\""));
         }
         let value = from_base64("value", self.text("value")?)?;
         Ok(PutRequest { key: self.text("key")?.to_owned().into(), value, ..PutRequest::default() })

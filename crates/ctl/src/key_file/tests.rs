@@ -48,6 +48,8 @@ fn the_files_of_etcdctl_and_consul_are_read() {
     let by_hand = r#"[{"Key":"a","Value":"MQ\n==","note":1},{"key":"b/","value":null}]"#;
     assert_eq!(keys(by_hand).unwrap(), [("a".into(), "1".into(), 0), ("b/".into(), "".into(), 0)]);
     assert!(keys(r#"[{"key":"YQ==","mod_revision":2}]"#).unwrap_err().contains("not from Consul"));
+    assert!(keys(r#"[{"key":"a","val":"MQ=="}]"#).unwrap_err().contains("unknown field"));
+    assert!(keys(r#"[{"name":"a","value":"MQ=="}]"#).unwrap_err().contains("no field"));
     assert!(keys(etcdctl.replace("\"count\":1", "\"more\":true")).unwrap_err().contains("--limit"));
     assert_eq!(
         keys(consul.replace("MQ==", "1")).unwrap_err(),

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use pintle_env::{Clock as _, RealClock};
 use pintle_net::CertificateInfo;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
@@ -39,7 +41,16 @@ impl Authority {
 
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let params = params(&read_certificate(path)?.common_name, Vec::new(), AUTHORITY_DAYS)?;
-        Ok(Self { issuer: Issuer::new(params, read_key(path)?), pem: read(path)? })
+        let key = read_key(path)?;
+        let public = key.public_key_raw();
+        if !read_der(path)?.windows(public.len()).any(|part| part == public) {
+            return Err(Error::failed(format!(
+                "{} is not the key of {}",
+                path.with_extension("key").display(),
+                path.display()
+            )));
+        }
+        Ok(Self { issuer: Issuer::new(params, key), pem: read(path)? })
     }
 
     /// Writes a new key and its certificate. Without addresses, no server can use it.
@@ -93,6 +104,15 @@ pub(super) fn addresses(info: &CertificateInfo) -> Vec<String> {
 pub(super) fn read_certificate(path: &Path) -> Result<CertificateInfo, Error> {
     let info = CertificateInfo::from_pem(read(path)?.as_bytes());
     info.ok_or_else(|| Error::failed(format!("{} is no certificate", path.display())))
+}
+
+/// Returns the bytes of the first certificate in a file.
+pub(super) fn read_der(path: &Path) -> Result<Vec<u8>, Error> {
+    let text = read(path)?;
+    let body: String = text.split("-----").nth(2).unwrap_or_default().split_whitespace().collect();
+    STANDARD
+        .decode(body)
+        .map_err(|_| Error::failed(format!("{} is no certificate", path.display())))
 }
 
 fn create_key(certificate: &Path) -> Result<KeyPair, Error> {

@@ -62,10 +62,11 @@ fn add_client(context: &mut Context) -> Result<(), Error> {
     let (folder, name) = open(context, "client DIR USER")?;
     check_name(&name)?;
     let endpoints = list(&folder.hosts()?, Host::client_url);
+    folder.check_authorities()?;
     folder.add_client(&name)?;
     let dir = shell_word(&folder.client_dir(&name));
     context.write_line(format_args!(
-        "Give the application the three files in {dir}, and these endpoints:\n     {endpoints}\n\
+        "Copy the three files in {dir} to the application. Its endpoints are:\n     {endpoints}\n\
          Let it use a prefix, and try its certificate:\n     pintle grant {name} /{name}/\n     \
          pintle --cert {dir}/client.crt --key {dir}/client.key get /{name}/"
     ))
@@ -79,6 +80,7 @@ fn add_member(context: &mut Context) -> Result<(), Error> {
     }
     let host = Host::parse(&member, &others)?;
     let join = format!("join: {}", list(&others, Host::peer_url));
+    folder.check_authorities()?;
     folder.add_host(&host, &host.config(&join, true))?;
     context.write_line(format_args!(
         "If the others have backups or further settings, add these to {}.\n\
@@ -90,8 +92,17 @@ fn add_member(context: &mut Context) -> Result<(), Error> {
 
 fn renew(context: &mut Context) -> Result<(), Error> {
     let (folder, _) = open(context, "renew DIR")?;
+    folder.check_authorities()?;
     let mut renewed = Vec::new();
     for (path, authority) in folder.certificates()? {
+        let has_files = path.exists() && path.with_extension("key").exists();
+        if !has_files && path.ends_with("client.crt") {
+            context.write_error_line(format_args!(
+                "Warning: {} is not renewed, because it or its key is missing.",
+                path.display()
+            ))?;
+            continue;
+        }
         renewed.push((folder.authority(authority)?.renew(&path)?, path));
     }
     renewed.iter().try_for_each(|(text, path)| write(path, text))?;

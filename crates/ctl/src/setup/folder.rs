@@ -14,7 +14,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use super::authority::{Authority, addresses, read_certificate};
+use super::authority::{Authority, addresses, read_certificate, read_der};
 use super::host::Host;
 use super::{at, random_hex, shell_word};
 use crate::Error;
@@ -43,6 +43,23 @@ impl Folder {
         Authority::create(&self.0.join(CLIENT_CA), "clients")?;
         Authority::create(&self.0.join(PEER_CA), "peers")?;
         write(&self.0.join(BACKUP_KEY), &(random_hex::<32>()? + "\n"))
+    }
+
+    /// Fails if the hosts trust other authorities, as when those of another cluster were put back.
+    pub(super) fn check_authorities(&self) -> Result<(), Error> {
+        for host in directories(&self.0.join("hosts"))? {
+            for (name, copy) in [(CLIENT_CA, "pki/ca.crt"), (PEER_CA, "pki/peer-ca.crt")] {
+                let (own, copy) = (self.0.join(name), self.host_dir(&host).join(copy));
+                if read_der(&own)? != read_der(&copy)? {
+                    return Err(Error::failed(format!(
+                        "{} differs from {}: one of them belongs to another cluster",
+                        own.display(),
+                        copy.display()
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn authority(&self, name: &str) -> Result<Authority, Error> {

@@ -94,7 +94,12 @@ fn init_refuses_wrong_input_whole_and_keeps_its_keys_private() {
         refuses 'context prod exists' pintle init tmp/prod a=h1
         refuses 'exists already' pintle cert client prod root
         refuses 'has this address' pintle cert member prod 'd=[fd00::2]'
-        diff -r prod before; rmdir tmp"#,
+        diff -r prod before; rmdir tmp
+        pintle init other a=h1
+        cp other/authority/ca.key prod/authority; refuses 'is not the key' pintle cert renew prod
+        cp other/authority/* prod/authority; refuses 'another cluster' pintle cert renew prod
+        diff -r prod/hosts before/hosts
+        rm other/clients/root/client.key; has 'is not renewed' pintle cert renew other"#,
     );
 }
 
@@ -104,6 +109,8 @@ fn grant_can_be_repeated_and_warns_of_what_it_does_not_limit() {
         r#"dev
         has 'authentication is off' pintle grant other /other/
         has '"/apple"' pintle grant other /app
+        has 'no password was set' pintle grant other /app --with-password
+        pintle user delete other; refuses 'a role other exists' pintle grant other /new/
         yes pw | pintle grant app /app/ --with-password
         pintle user add root:pw; pintle auth enable
         export ETCDCTL_USER=root:pw ETCDCTL_DIAL_TIMEOUT=1m
