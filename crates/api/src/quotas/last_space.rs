@@ -13,8 +13,6 @@ use super::cost::Cost;
 use super::ledger::quoted;
 
 const TIMES_FREE_SPACE: u64 = 4;
-/// A prefix with less than the store's quota divided by this is not what fills the store.
-const SMALL_SHARE: u64 = 100;
 
 impl Quotas {
     /// Returns the reason for refusing a write whose costs are reserved, if there is one.
@@ -41,10 +39,10 @@ impl Quotas {
                 true => (used.history_bytes, "old versions", ""),
                 false => (used.total_bytes(), "keys and old versions", "delete keys and "),
             };
-            if unlimited > most.max(quota / SMALL_SHARE) {
+            if unlimited > most {
                 account.refused += 1;
                 return Ok(Some(format!(
-                    "pintle: quota of prefix {} exceeded: its {what} are about to fill the store; \
+                    "pintle: quota of prefix {} exceeded: the store has no room for more {what}; \
                      {first_step}compact the store, or shorten its retention",
                     quoted(prefix)
                 )));
