@@ -209,6 +209,14 @@ impl ClusterClient {
             // A restored etcd would wait for the log index in the old token.
             self.login.forget_token().await;
         }
+        self.run(call).await
+    }
+
+    /// Runs a call within its time limit, and leaves an endpoint that has failed.
+    pub(crate) async fn run<T>(
+        &self,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         let result = self.limit(call).await;
         if result.as_ref().is_err_and(Error::needs_new_connection) {
             self.channel.leave_endpoint();

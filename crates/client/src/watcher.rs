@@ -75,7 +75,10 @@ impl Watcher {
         let response = match self.stream {
             Some(_) => self.try_next().await?,
             // The time limit of a call applies to the confirmation.
-            None => self.client.clone().limit(self.try_next()).await?,
+            None => {
+                self.stream = Some(self.open().await?);
+                self.client.clone().run(self.try_next()).await?
+            }
         };
         match response.canceled {
             true => Err(Error::Canceled(cancel_reason(&response))),
@@ -92,15 +95,17 @@ impl Watcher {
         }
     }
 
+    async fn open(&self) -> Result<Stream<WatchRequest, WatchResponse>, Error> {
+        let mut stream = self.client.stream(rpc::WATCH).await?;
+        let union = RequestUnion::CreateRequest(self.request.clone());
+        stream.send(&WatchRequest { request_union: Some(union) })?;
+        Ok(stream)
+    }
+
     async fn try_next(&mut self) -> Result<WatchResponse, Error> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
-            None => {
-                let mut stream = self.client.stream(rpc::WATCH).await?;
-                let union = RequestUnion::CreateRequest(self.request.clone());
-                stream.send(&WatchRequest { request_union: Some(union) })?;
-                self.stream.insert(stream)
-            }
+            None => self.stream.insert(self.open().await?),
         };
         let response = stream.next().await?;
         response.ok_or_else(|| Error::Lost("the server has ended the call".to_owned()))

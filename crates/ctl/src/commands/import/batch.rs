@@ -31,7 +31,8 @@ impl LeaseRule {
     pub(super) fn description(self) -> &'static str {
         match self {
             Self::Keep => {
-                "have a lease. They end with it, and are skipped if it has ended. So are locks"
+                "have a lease. They end with it, and are skipped if it has ended. Locks are \
+                 always skipped"
             }
             Self::Drop => "have a lease. They are imported without it, and will not expire",
             Self::Skip => {
