@@ -48,6 +48,10 @@ fn a_leader_that_steps_down_and_campaigns_is_replaced_before_the_election_timeou
     cluster.add_flag(0, "--election-timeout=2000");
     cluster.stop(0).unwrap();
     cluster.restart(0).unwrap();
+    // The others dial the streams on which they hear it, which they cannot do after the block.
+    let count_streams =
+        || cluster.member(0).log().matches(r#""stream-type":"stream Message""#).count();
+    pintle_e2e::wait_until(TIMEOUT, || (count_streams() >= 2).then_some(())).unwrap();
     cluster.move_leader(0).unwrap();
     let begun = pintle_e2e::now();
     (1..3).for_each(|other| cluster.block(other, 0));

@@ -207,7 +207,8 @@ fn a_strict_member_with_another_peer_url_exits_only_if_the_listed_one_does_not_r
 
 #[test]
 fn the_only_voter_serves_with_another_peer_url() {
-    let mut cluster = start("strict-sole", 1, &["--strict-membership"]);
+    let mut cluster =
+        Cluster::start("strict-sole", &[&Server::pintle()], &["--strict-membership"]).unwrap();
     cluster.stop(0).unwrap();
     let url = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
     cluster.add_flag(0, &format!("--initial-advertise-peer-urls={url}"));
