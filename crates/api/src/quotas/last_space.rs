@@ -14,6 +14,11 @@ use super::ledger::quoted;
 
 const TIMES_FREE_SPACE: u64 = 4;
 
+/// Returns the space that is kept for others, also if many small prefixes fill the store together.
+fn reserve(quota: u64) -> u64 {
+    (quota / 16).min(4 << 20)
+}
+
 impl Quotas {
     /// Returns the reason for refusing a write whose costs are reserved, if there is one.
     pub(super) async fn find_lack_of_space(
@@ -23,7 +28,8 @@ impl Quotas {
         for cost @ Cost { prefix, limits, .. } in costs {
             let Some((free, quota)) = self.node.status().free_quota_bytes() else { break };
             let in_flight = self.ledger().account(prefix).in_flight.total_bytes();
-            let most = free.saturating_sub(in_flight).saturating_mul(TIMES_FREE_SPACE);
+            let most =
+                free.saturating_sub(in_flight + reserve(quota)).saturating_mul(TIMES_FREE_SPACE);
             if most >= quota || (limits.is_enforced && limits.history_bytes.is_some()) {
                 continue;
             }

@@ -79,6 +79,23 @@ fn no_writer_under_random_rules_stops_the_others() {
 }
 
 #[test]
+fn many_small_prefixes_do_not_fill_the_store_together() {
+    let dir = TempDir::new("rules");
+    let flags = [QUOTA, "--unsafe-no-fsync", &quota_flag(&dir, "- { prefix: /*/, bytes: 100kB }")];
+    let cluster = Cluster::start("small", &[&Server::pintle()], &flags).unwrap();
+    let put = |key: String| {
+        cluster.call(
+            0,
+            &PutRequest { key: key.into(), value: vec![0; 8000].into(), ..Default::default() },
+        )
+    };
+    let errors: Vec<_> =
+        (0..1500).filter_map(|number| put(format!("/{}/a", number % 150)).err()).collect();
+    assert!(errors.last().unwrap().message.contains("quota of prefix"));
+    put("other".to_owned()).unwrap();
+}
+
+#[test]
 fn a_full_prefix_takes_writes_again_once_it_is_emptied() {
     let (member, _dir) = start("- { prefix: a/, bytes: 10kB, history-bytes: 20kB }", &[]);
     let put = |key| format!("put a/{key} {}", "x".repeat(4990));
