@@ -83,7 +83,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     Ok(())
 }
 
-/// Fails if the user would get the rights of a role that only happens to have its name.
+/// Fails if the role with the user's name has other holders, or rights that the user lacks so far.
 async fn check_role(
     client: &ClusterClient,
     name: &String,
@@ -93,8 +93,19 @@ async fn check_role(
         return Ok(());
     }
     let held = client.read(&AuthRoleGetRequest { role: name.clone() }).await?.perm;
-    let has_role = client.read(&AuthUserListRequest {}).await?.users.contains(name)
-        && client.read(&AuthUserGetRequest { name: name.clone() }).await?.roles.contains(name);
+    let mut has_role = false;
+    for user in client.read(&AuthUserListRequest {}).await?.users {
+        if !client.read(&AuthUserGetRequest { name: user.clone() }).await?.roles.contains(name) {
+            continue;
+        }
+        if user != *name && !held.contains(permission) {
+            return Err(Error::failed(format!(
+                "the user {user:?} has the role {name}, and would get these rights too: choose \
+                 another name, or use `pintle role grant-permission`"
+            )));
+        }
+        has_role |= user == *name;
+    }
     if has_role || held.iter().all(|other| other == permission) {
         return Ok(());
     }
@@ -112,8 +123,8 @@ async fn add_user(
     if client.read(&AuthUserListRequest {}).await?.users.contains(name) {
         if context.flags().bool("with-password") {
             context.write_error_line(format_args!(
-                "Warning: no password was set. If {name} has none, run `pintle user delete {name}` \
-                 and `pintle role delete {name}`, and grant its prefixes again."
+                "Warning: no password was set. If {name} has none, create it anew with `pintle user \
+                 delete` and `user add`, and give it its roles with `user grant-role`."
             ))?;
         }
         return context.write_line(format_args!("The user {name} exists, and logs in as before."));

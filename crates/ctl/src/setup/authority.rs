@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use pintle_env::{Clock as _, RealClock};
 use pintle_net::CertificateInfo;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use super::folder::{read, write};
 use super::random_hex;
@@ -41,16 +41,7 @@ impl Authority {
 
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let params = params(&read_certificate(path)?.common_name, Vec::new(), AUTHORITY_DAYS)?;
-        let key = read_key(path)?;
-        let public = key.public_key_raw();
-        if !read_der(path)?.windows(public.len()).any(|part| part == public) {
-            return Err(Error::failed(format!(
-                "{} is not the key of {}",
-                path.with_extension("key").display(),
-                path.display()
-            )));
-        }
-        Ok(Self { issuer: Issuer::new(params, key), pem: read(path)? })
+        Ok(Self { issuer: Issuer::new(params, read_key(path)?), pem: read(path)? })
     }
 
     /// Writes a new key and its certificate. Without addresses, no server can use it.
@@ -106,13 +97,12 @@ pub(super) fn read_certificate(path: &Path) -> Result<CertificateInfo, Error> {
     info.ok_or_else(|| Error::failed(format!("{} is no certificate", path.display())))
 }
 
-/// Returns the bytes of the first certificate in a file.
-pub(super) fn read_der(path: &Path) -> Result<Vec<u8>, Error> {
-    let text = read(path)?;
-    let body: String = text.split("-----").nth(2).unwrap_or_default().split_whitespace().collect();
-    STANDARD
-        .decode(body)
-        .map_err(|_| Error::failed(format!("{} is no certificate", path.display())))
+/// Returns the certificates in a file: at least one.
+pub(super) fn read_bundle(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(read(path)?.as_bytes()).collect();
+    all.ok()
+        .filter(|all| !all.is_empty())
+        .ok_or_else(|| Error::failed(format!("{} is no certificate", path.display())))
 }
 
 fn create_key(certificate: &Path) -> Result<KeyPair, Error> {
@@ -123,5 +113,14 @@ fn create_key(certificate: &Path) -> Result<KeyPair, Error> {
 fn read_key(certificate: &Path) -> Result<KeyPair, Error> {
     let path = certificate.with_extension("key");
     let key = KeyPair::from_pem(&read(&path)?);
-    key.map_err(|_| Error::failed(format!("{} is no private key", path.display())))
+    let key = key.map_err(|_| Error::failed(format!("{} is no private key", path.display())))?;
+    let public = key.public_key_raw();
+    if !read_bundle(certificate)?[0].windows(public.len()).any(|part| part == public) {
+        return Err(Error::failed(format!(
+            "{} is not the key of {}",
+            path.display(),
+            certificate.display()
+        )));
+    }
+    Ok(key)
 }

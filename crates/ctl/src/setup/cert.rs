@@ -62,7 +62,7 @@ fn add_client(context: &mut Context) -> Result<(), Error> {
     let (folder, name) = open(context, "client DIR USER")?;
     check_name(&name)?;
     let endpoints = list(&folder.hosts()?, Host::client_url);
-    folder.check_authorities()?;
+    folder.check_authority(CLIENT_CA)?;
     folder.add_client(&name)?;
     let dir = shell_word(&folder.client_dir(&name));
     context.write_line(format_args!(
@@ -80,7 +80,8 @@ fn add_member(context: &mut Context) -> Result<(), Error> {
     }
     let host = Host::parse(&member, &others)?;
     let join = format!("join: {}", list(&others, Host::peer_url));
-    folder.check_authorities()?;
+    folder.check_authority(CLIENT_CA)?;
+    folder.check_authority(PEER_CA)?;
     folder.add_host(&host, &host.config(&join, true))?;
     context.write_line(format_args!(
         "If the others have backups or further settings, add these to {}.\n\
@@ -92,7 +93,8 @@ fn add_member(context: &mut Context) -> Result<(), Error> {
 
 fn renew(context: &mut Context) -> Result<(), Error> {
     let (folder, _) = open(context, "renew DIR")?;
-    folder.check_authorities()?;
+    folder.check_authority(CLIENT_CA)?;
+    folder.check_authority(PEER_CA)?;
     let mut renewed = Vec::new();
     for (path, authority) in folder.certificates()? {
         let has_files = path.exists() && path.with_extension("key").exists();
@@ -125,6 +127,10 @@ fn show_dates(context: &mut Context) -> Result<(), Error> {
     let now = RealClock::new().unix().as_secs().cast_signed();
     context.write_line("EXPIRES     DAYS LEFT  CERTIFICATE")?;
     for path in authorities.chain(folder.certificates()?.into_iter().map(|(path, _)| path)) {
+        if !path.exists() {
+            context.write_error_line(format_args!("Warning: {} is missing.", path.display()))?;
+            continue;
+        }
         let end = read_certificate(&path)?.not_after;
         let date = jiff::Timestamp::from_second(end).unwrap_or(jiff::Timestamp::MAX).strftime("%F");
         let days =

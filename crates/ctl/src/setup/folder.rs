@@ -14,7 +14,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use super::authority::{Authority, addresses, read_certificate, read_der};
+use super::authority::{Authority, addresses, read_bundle, read_certificate};
 use super::host::Host;
 use super::{at, random_hex, shell_word};
 use crate::Error;
@@ -45,18 +45,18 @@ impl Folder {
         write(&self.0.join(BACKUP_KEY), &(random_hex::<32>()? + "\n"))
     }
 
-    /// Fails if the hosts trust other authorities, as when those of another cluster were put back.
-    pub(super) fn check_authorities(&self) -> Result<(), Error> {
-        for host in directories(&self.0.join("hosts"))? {
-            for (name, copy) in [(CLIENT_CA, "pki/ca.crt"), (PEER_CA, "pki/peer-ca.crt")] {
-                let (own, copy) = (self.0.join(name), self.host_dir(&host).join(copy));
-                if read_der(&own)? != read_der(&copy)? {
-                    return Err(Error::failed(format!(
-                        "{} differs from {}: one of them belongs to another cluster",
-                        own.display(),
-                        copy.display()
-                    )));
-                }
+    /// Fails if a host or a client does not trust an authority, which may be another cluster's.
+    pub(super) fn check_authority(&self, name: &str) -> Result<(), Error> {
+        let path = self.0.join(name);
+        let own = read_bundle(&path)?.remove(0);
+        for (issued, _) in self.certificates()?.iter().filter(|(_, authority)| *authority == name) {
+            let copy = issued.with_file_name(path.file_name().unwrap_or_default());
+            if copy.exists() && !read_bundle(&copy)?.contains(&own) {
+                return Err(Error::failed(format!(
+                    "{} differs from {}: one of them belongs to another cluster",
+                    path.display(),
+                    copy.display()
+                )));
             }
         }
         Ok(())

@@ -99,7 +99,10 @@ fn init_refuses_wrong_input_whole_and_keeps_its_keys_private() {
         cp other/authority/ca.key prod/authority; refuses 'is not the key' pintle cert renew prod
         cp other/authority/* prod/authority; refuses 'another cluster' pintle cert renew prod
         diff -r prod/hosts before/hosts
-        rm other/clients/root/client.key; has 'is not renewed' pintle cert renew other"#,
+        rm other/clients/root/client.key; has 'is not renewed' pintle cert renew other
+        rm other/clients/root/*; has 'is missing' pintle cert list other
+        cat {before,other}/authority/ca.crt >other/hosts/a/pki/ca.crt; pintle cert renew other
+        cp other/hosts/a/pki/{peer,server}.key; refuses 'is not the key' pintle cert renew other"#,
     );
 }
 
@@ -111,6 +114,8 @@ fn grant_can_be_repeated_and_warns_of_what_it_does_not_limit() {
         has '"/apple"' pintle grant other /app
         has 'no password was set' pintle grant other /app --with-password
         pintle user delete other; refuses 'a role other exists' pintle grant other /new/
+        pintle role add ops; pintle user add bob --no-password; pintle user grant-role bob ops
+        refuses 'would get these rights too' pintle grant ops /secret/
         yes pw | pintle grant app /app/ --with-password
         pintle user add root:pw; pintle auth enable
         export ETCDCTL_USER=root:pw ETCDCTL_DIAL_TIMEOUT=1m
