@@ -18,6 +18,6 @@ fuzz_target!(|bytes: &[u8]| {
         return;
     }
     if let Ok(config) = MemberConfig::new(&settings, None) {
-        let _ = (config.bootstrap.members(), config.wal_path(), config.raft.election_ticks());
+        let _ = (config.bootstrap.members(), config.wal_path());
     }
 });

@@ -13,7 +13,7 @@ use libfuzzer_sys::fuzz_target;
 use pintle_env::{Clock, Disk, ManualClock, SimDisk};
 use pintle_node::{
     Bootstrap, DbSnapshot, Environment, LeaseTimeToLive, Options, Peer, PeerError, PeerHash,
-    PeerResponse, PeerTransport, PeerVersion, SnapshotMessage, Stepped,
+    PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage, Stepped,
 };
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
@@ -139,14 +139,17 @@ impl PeerTransport for NoTransport {
 fn options() -> Options {
     Options {
         bootstrap: Some(Bootstrap::with_new(MEMBERS, "fuzz")),
-        tick: TICK,
-        catchup_entries: 5,
-        snapshot_count: 5,
-        max_snapshots: 1,
-        max_wals: 1,
+        raft: RaftOptions {
+            tick: TICK,
+            catchup_entries: 5,
+            snapshot_count: 5,
+            max_snapshots: 1,
+            max_wals: 1,
+            initial_election_tick_advance: false,
+            ..RaftOptions::default()
+        },
         request_bytes: 1 << 20,
         value_budget_bytes: 1 << 20,
-        initial_election_tick_advance: false,
         warning_apply_duration: Duration::from_secs(1),
         page_cache_bytes: 1 << 20,
         ..Options::new("m0", "/data")
