@@ -1,8 +1,8 @@
 //! Writes the initial inputs of the target `x509` to `corpus/x509`: the chains on which the crate
 //! `e2e` compares pintle with etcd. Requires `openssl`.
 
-// `factory` calls `e2e::in_path`.
-extern crate self as e2e;
+// `factory` calls `pintle_e2e::in_path`.
+extern crate self as pintle_e2e;
 
 use std::fs;
 use std::path::Path;

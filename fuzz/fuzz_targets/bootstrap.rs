@@ -13,7 +13,7 @@ use bytes::Bytes;
 use fuzz::{take_byte, take_chunk, wal_segment};
 use libfuzzer_sys::fuzz_target;
 use pintle_env::{Access, Clock, Disk, ManualClock, SimDisk};
-use pintle_node::{Bootstrap, Environment, Options, Stepped};
+use pintle_node::{Bootstrap, Environment, Options, RaftOptions, Stepped};
 use pintle_proto::etcdserverpb::{InternalRaftRequest, Metadata, PutRequest};
 use pintle_proto::{Message, raftpb, walpb};
 use pintle_state::Member;
@@ -117,12 +117,15 @@ fn run_member(disk: &Arc<dyn Disk>, clock: &ManualClock) -> Option<u64> {
 fn options() -> Options {
     Options {
         bootstrap: Some(Bootstrap::with_new([("me", [URL])], "")),
-        snapshot_count: 5,
-        max_snapshots: 1,
-        max_wals: 1,
+        raft: RaftOptions {
+            snapshot_count: 5,
+            max_snapshots: 1,
+            max_wals: 1,
+            initial_election_tick_advance: false,
+            ..RaftOptions::default()
+        },
         request_bytes: 1 << 20,
         value_budget_bytes: 1 << 20,
-        initial_election_tick_advance: false,
         warning_apply_duration: Duration::from_secs(1),
         page_cache_bytes: 1 << 20,
         ..Options::new("me", "/data")
