@@ -45,7 +45,8 @@ impl Quotas {
                 true => (used.history_bytes, "old versions", ""),
                 false => (used.total_bytes(), "keys and old versions", "delete keys and "),
             };
-            if unlimited > most {
+            // Inside the reserve, this also stops a prefix that has no history yet.
+            if unlimited >= most {
                 account.refused += 1;
                 return Ok(Some(format!(
                     "pintle: quota of prefix {} exceeded: the store has no room for more {what}; \

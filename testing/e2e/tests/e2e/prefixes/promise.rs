@@ -86,11 +86,11 @@ fn many_small_prefixes_do_not_fill_the_store_together() {
     let put = |key: String| {
         cluster.call(
             0,
-            &PutRequest { key: key.into(), value: vec![0; 8000].into(), ..Default::default() },
+            &PutRequest { key: key.into(), value: vec![0; 32_000].into(), ..Default::default() },
         )
     };
     let errors: Vec<_> =
-        (0..1500).filter_map(|number| put(format!("/{}/a", number % 150)).err()).collect();
+        (0..270).filter_map(|number| put(format!("/{}/a", number % 150)).err()).collect();
     assert!(errors.last().unwrap().message.contains("quota of prefix"));
     put("other".to_owned()).unwrap();
 }
