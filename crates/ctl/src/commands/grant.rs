@@ -100,7 +100,7 @@ async fn check_role(
         }
         if user != *name && !held.contains(permission) {
             return Err(Error::failed(format!(
-                "the user {user:?} has the role {name}, and would get these rights too: choose \
+                "the user {user:?} has the role {name}, and its rights would change too: choose \
                  another name, or use `pintle role grant-permission`"
             )));
         }

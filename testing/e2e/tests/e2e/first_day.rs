@@ -115,7 +115,7 @@ fn grant_can_be_repeated_and_warns_of_what_it_does_not_limit() {
         has 'no password was set' pintle grant other /app --with-password
         pintle user delete other; refuses 'a role other exists' pintle grant other /new/
         pintle role add ops; pintle user add bob --no-password; pintle user grant-role bob ops
-        refuses 'would get these rights too' pintle grant ops /secret/
+        refuses 'rights would change too' pintle grant ops /secret/
         yes pw | pintle grant app /app/ --with-password
         pintle user add root:pw; pintle auth enable
         export ETCDCTL_USER=root:pw ETCDCTL_DIAL_TIMEOUT=1m
