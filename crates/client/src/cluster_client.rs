@@ -89,7 +89,7 @@ impl ClusterClient {
     }
 
     /// Like [`ClusterClient::pick_first`], but all calls fail once the first connection has ended.
-    /// What the caller has learned about the server thus holds for its later calls.
+    /// A check of the server's identity therefore stays valid for all later calls.
     pub fn with_one_connection(options: Options) -> Result<ClusterClient, Error> {
         Self::with_policy(options, Policy::OneConnection { is_used: false.into() })
     }
