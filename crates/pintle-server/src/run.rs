@@ -257,6 +257,7 @@ async fn serve(
         tokio::select! {
             biased;
             Err(fatal) = healing => Err(Error::from_fatal(&fatal)),
+            Err(error) = check_peer_urls(config, running.node()) => Err(error),
             never = warn_of_founder_options(config, running) => match never {},
             () = running.watch() => Ok(End::Stop(StopReason::Requested)),
         }
@@ -278,39 +279,36 @@ async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
     let defragmented = running.node().maintenance().defragment_at_start(threshold).await;
     defragmented.map_err(as_kind(Error::Storage))?;
     running.check_corruption_at_start().await.map_err(as_kind(Error::Storage))?;
-    if config.healing.rejoin.strict_membership {
-        check_peer_urls(config, running.node()).await?;
-    }
     if config.healing.is_permanent_learner() {
         running.node().status().stay_learner();
     }
     running.publish().await.map_err(as_kind(Error::Bootstrap))
 }
 
-/// Fails if the member list has none of the advertised URLs, also after the member has caught up,
-/// and no other member reaches it at the listed ones. The only voter goes on, since nobody else
-/// could correct the list.
+/// With `--strict-membership`, fails if the member list has none of the advertised URLs, and no
+/// other member reaches this one at the listed ones. The member serves during the check. It goes on
+/// if the others need it for a quorum, since nobody could correct the list without it.
 async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error> {
+    if !config.healing.rejoin.strict_membership {
+        return Ok(());
+    }
     let advertised: Vec<_> = config.advertise.peer.iter().map(ToString::to_string).collect();
     let differing_entry = || {
-        let members = node.membership().list();
-        if members.iter().all(|it| it.is_learner || it.id == node.member_id()) {
-            return None;
-        }
-        let own = members.into_iter().find(|it| it.id == node.member_id());
+        let own = node.membership().list().into_iter().find(|it| it.id == node.member_id());
         let is_reached = !node.membership().callers().is_empty();
         own.filter(|own| !is_reached && !pintle_net::have_common_url(&own.peer_urls, &advertised))
     };
-    if let Some(own) = differing_entry() {
-        let listed = own.peer_urls.join(",");
-        tracing::warn!(listed, "waiting for a quorum, because the peer URLs of this member differ");
-    }
     let mut seconds_with_quorum = 0;
     while differing_entry().is_some() && seconds_with_quorum < SECONDS_TO_BE_REACHED {
         seconds_with_quorum += u32::from(node.read_barrier().await.is_ok());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     let Some(own) = differing_entry() else { return Ok(()) };
+    if node.membership().is_needed_for_quorum() {
+        let remedy = format!("correct its peer URLs with `pintle member update {:x}`", own.id);
+        tracing::warn!(remedy, "this member goes on, because the quorum needs it");
+        return Ok(());
+    }
     Err(Error::Bootstrap(format!(
         "the cluster knows this member by another peer URL than {}: start it with {}, or change that \
          with `pintle member update {:x}`",
