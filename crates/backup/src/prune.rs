@@ -25,8 +25,49 @@ pub struct Retention {
     pub daily_bases: usize,
 }
 
-/// Returns the names of the objects of a history that are no longer needed, in groups. Manifests
-/// come first, so that no base is listed that lacks a part.
+/// The names of objects, in the order of their deletion. A bucket deletes the objects of one group
+/// at the same time, and may refuse any of them.
+#[derive(Default)]
+struct Deletions {
+    /// No base may be listed that lacks a part.
+    manifests: Vec<String>,
+    parts_and_windows: Vec<String>,
+    /// A later prune finds a window by its merged segment.
+    log: Vec<String>,
+    /// The objects that describe a whole run.
+    notes: Vec<String>,
+}
+
+impl Deletions {
+    /// Adds the first segments of a run, with what is left of their windows.
+    fn add_log(&mut self, store: &Store, run: &Run, count: usize) -> Result<(), Error> {
+        let (open, closed): (Vec<&SegmentName>, _) =
+            run.segments[..count].iter().partition(|segment| segment.window.is_some());
+        // From its end, so that an interrupted prune leaves no hole.
+        self.parts_and_windows.extend(open.iter().rev().map(ToString::to_string));
+        for segment in closed {
+            if run.member.is_some() {
+                let window = run.id.window_directory(segment.first_sequence);
+                self.parts_and_windows.extend(store.names(&window, "")?);
+            }
+            self.log.push(segment.to_string());
+        }
+        Ok(())
+    }
+
+    fn add_notes(&mut self, run: &Run) {
+        self.notes.extend(run.origin.map(|origin| run.id.origin_object(origin)));
+        self.notes.extend(run.label.as_ref().map(|label| run.id.label_object(label)));
+        self.notes.extend(run.member.as_ref().map(|member| run.id.member_object(member)));
+    }
+
+    fn into_groups(self) -> Vec<Vec<String>> {
+        vec![self.manifests, self.parts_and_windows, self.log, self.notes]
+    }
+}
+
+/// Returns the names of the objects of a history that are no longer needed, in groups that must be
+/// deleted one after the other. The first group has the manifests.
 ///
 /// Fails unless that history owns the target. It also fails if a base within the retention is
 /// incomplete, or the oldest of them is damaged, since an older one has to replace it.
@@ -64,32 +105,34 @@ pub fn find_expired(
     bases.extend(kept.iter().map(|route| route.base));
     let needed = kept.iter().flat_map(|route| route.segments.iter().chain(&route.evidence));
     let needed: BTreeSet<_> = needed.map(|segment| (segment.run, segment.sequence)).collect();
-    let (mut manifests, mut rest) = (Vec::new(), Vec::new());
+    let mut deletions = Deletions::default();
     for run in runs {
         let is_expired = |base: &&BaseName| run.label.is_none() && !bases.contains(base);
         let expired: Vec<_> = run.bases.iter().filter(is_expired).collect();
-        manifests.extend(expired.iter().map(ToString::to_string));
-        rest.extend(find_unused(routes.store, run, &expired, &needed, &cutoff)?);
+        deletions.manifests.extend(expired.iter().map(ToString::to_string));
+        add_unused(&mut deletions, routes.store, run, &expired, &needed, &cutoff)?;
     }
-    if let Some(base) = oldest_needed.filter(|_| !manifests.is_empty()) {
+    if let Some(base) = oldest_needed.filter(|_| !deletions.manifests.is_empty()) {
         read_parts(routes.store, &base)?;
     }
-    Ok(vec![manifests, rest])
+    Ok(deletions.into_groups())
 }
 
-/// Returns the objects of a run that are of no use without the manifests of the expired bases.
+/// Adds the objects of a run that are of no use without the manifests of the expired bases.
 /// `needed` has the numbers of the segments that are kept.
-fn find_unused(
+fn add_unused(
+    deletions: &mut Deletions,
     store: &Store,
     run: &Run,
     expired: &[&BaseName],
     needed: &BTreeSet<(RunId, u64)>,
     cutoff: &Cutoff,
-) -> Result<Vec<String>, Error> {
+) -> Result<(), Error> {
     let last_upload = run.segments.last().map(|segment| segment.end.time);
     let is_abandoned = |index, time| cutoff.is_abandoned(run, index, time);
     let is_over = is_abandoned(run.highest_index(), last_upload.unwrap_or(run.id.start));
-    let mut unused: Vec<_> = run.replaced.iter().map(ToString::to_string).collect();
+    let unused = &mut deletions.parts_and_windows;
+    unused.extend(run.replaced.iter().map(ToString::to_string));
     let mut keeps_parts = false;
     for (index, parts) in &run.parts {
         let has_index = |base: &BaseName| base.position.index == *index;
@@ -119,35 +162,11 @@ fn find_unused(
         count = count
             .min(run.segments.iter().rposition(|segment| segment.window.is_none()).unwrap_or(0));
     }
-    unused.extend(objects_of_log(store, run, count)?);
+    deletions.add_log(store, run, count)?;
     if is_emptied && expired.len() == run.bases.len() && (has_data || is_over) {
-        unused.extend(notes(run));
+        deletions.add_notes(run);
     }
-    Ok(unused)
-}
-
-/// Returns the objects of the first segments of a run, with what is left of their windows. A window
-/// comes before the segment by which a later prune would find it.
-fn objects_of_log(store: &Store, run: &Run, count: usize) -> Result<Vec<String>, Error> {
-    let (open, closed): (Vec<&SegmentName>, _) =
-        run.segments[..count].iter().partition(|segment| segment.window.is_some());
-    // From its end, so that an interrupted prune leaves no hole.
-    let mut names: Vec<_> = open.iter().rev().map(ToString::to_string).collect();
-    for segment in closed {
-        if run.member.is_some() {
-            names.extend(store.names(&run.id.window_directory(segment.first_sequence), "")?);
-        }
-        names.push(segment.to_string());
-    }
-    Ok(names)
-}
-
-/// Returns the objects that describe a whole run.
-fn notes(run: &Run) -> impl Iterator<Item = String> {
-    let origin = run.origin.map(|origin| run.id.origin_object(origin));
-    let label = run.label.as_ref().map(|label| run.id.label_object(label));
-    let member = run.member.as_ref().map(|member| run.id.member_object(member));
-    origin.into_iter().chain(label).chain(member)
+    Ok(())
 }
 
 /// Reads all parts of a base, which checks their digests.
@@ -159,9 +178,11 @@ fn read_parts(store: &Store, base: &BaseName) -> Result<(), Error> {
 
 /// Returns the names of all objects of a run, in groups as [`find_expired`] does.
 pub fn find_objects_of_run(store: &Store, run: &Run) -> Result<Vec<Vec<String>>, Error> {
-    let mut rest: Vec<_> = run.parts.values().flatten().chain(&run.temporary).cloned().collect();
-    rest.extend(run.replaced.iter().map(ToString::to_string));
-    rest.extend(objects_of_log(store, run, run.segments.len())?);
-    rest.extend(notes(run));
-    Ok(vec![run.bases.iter().map(ToString::to_string).collect(), rest])
+    let mut deletions = Deletions::default();
+    deletions.manifests.extend(run.bases.iter().map(ToString::to_string));
+    deletions.parts_and_windows.extend(run.parts.values().flatten().chain(&run.temporary).cloned());
+    deletions.parts_and_windows.extend(run.replaced.iter().map(ToString::to_string));
+    deletions.add_log(store, run, run.segments.len())?;
+    deletions.add_notes(run);
+    Ok(deletions.into_groups())
 }

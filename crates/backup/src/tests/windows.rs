@@ -86,6 +86,21 @@ fn a_listing_passes_only_the_open_window_and_a_prune_finds_the_others() {
 }
 
 #[test]
+fn a_segment_whose_deletion_was_refused_goes_with_the_next_prune() {
+    let (mut place, _) = Place::with_windows(false, true);
+    let mut cluster = place.start(1, 1);
+    cluster.write_each_second(25);
+    cluster.work(30);
+    let refused = place.store.names("recent", "").unwrap().remove(0);
+    let mut groups = place.expired(1, 1, 0).unwrap();
+    let at = groups.iter().position(|group| group.contains(&refused)).unwrap();
+    groups[at].retain(|name| *name != refused);
+    place.store.delete(&groups[..=at], &|_| {}).unwrap();
+    place.prune(1, 1, 0);
+    assert!(!place.store.names("recent", "").unwrap().contains(&refused));
+}
+
+#[test]
 fn a_window_that_is_merged_during_a_listing_is_not_missed() {
     let (mut place, _) = Place::with_windows(true, true);
     place.start(1, 1).write_each_second(25);

@@ -36,8 +36,9 @@ impl Backups {
         let mut groups = pintle_backup::find_expired(&routes, routes.all[0].history, retention)
             .map_err(failure)?;
         // The prune may be interrupted.
-        let kept = self.random.index(2 * groups[1].len() + 1);
-        groups[1].truncate(kept);
+        let mut rest = groups.split_off(1).concat();
+        rest.truncate(self.random.index(2 * rest.len() + 1));
+        groups.push(rest);
         self.report.pruned += groups.concat().len() as u64;
         store.delete(&groups, &|_| {}).map_err(failure)?;
         let catalog = self.read_catalog()?;
