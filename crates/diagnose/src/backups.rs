@@ -82,6 +82,10 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         } else {
             Finding::info(format!("{subject} {newest}; {rehearsal}"))
         });
+        if highest("prune_failing") > 0.0 {
+            let text = format!("{subject} grows, because its last prune has failed");
+            findings.push(Finding::warning(text, remedy));
+        }
         for (name, text, command) in [
             ("gaps_total", "has had gaps", "list"),
             ("verify_failures_total", "has failed a rehearsal since the last restart", "verify"),

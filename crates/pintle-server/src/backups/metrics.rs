@@ -9,7 +9,7 @@ use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry};
 
 use super::Target;
 
-const GAUGES: [(&str, &str); 8] = [
+const GAUGES: [(&str, &str); 9] = [
     ("shipping", "Whether this member uploads to the target, or tries to."),
     ("failing", "Whether the last upload of this member has failed."),
     ("last_timestamp_seconds", "The Unix time of the newest point that this member has shipped."),
@@ -21,6 +21,7 @@ const GAUGES: [(&str, &str); 8] = [
         "unreadable",
         "Whether this member has failed to list the target, or to open its newest base.",
     ),
+    ("prune_failing", "Whether the last attempt of this member to delete old backups has failed."),
 ];
 const HEALTH_GAUGES: [(&str, &str); 2] = [
     ("restorable_index", "The highest raft index that a restore is known to reach, or 0."),
@@ -49,6 +50,7 @@ pub(super) struct TargetMetrics {
     pub(super) verified_timestamp: Gauge,
     pub(super) disputed: Gauge,
     pub(super) unreadable: Gauge,
+    pub(super) prune_failing: Gauge,
     pub(super) failures: IntCounter,
     pub(super) gaps: IntCounter,
     pub(super) verify_failures: IntCounter,
@@ -111,6 +113,7 @@ impl Families {
             verified_timestamp,
             disputed,
             unreadable,
+            prune_failing,
         ] = self.gauges.each_ref().map(|family| family.with_label_values(&labels));
         let [failures, gaps, verify_failures, verify_skips] =
             self.counters.each_ref().map(|family| family.with_label_values(&labels));
@@ -123,6 +126,7 @@ impl Families {
             verified_timestamp,
             disputed,
             unreadable,
+            prune_failing,
             failures,
             gaps,
             verify_failures,

@@ -49,7 +49,9 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
             turn.get_or_insert_with(Turn::default).step(target, runtime, now, run);
         } else {
             if turn.take().is_some() {
-                [&metrics.disputed, &metrics.unreadable].iter().for_each(|gauge| gauge.set(0.0));
+                for gauge in [&metrics.disputed, &metrics.unreadable, &metrics.prune_failing] {
+                    gauge.set(0.0);
+                }
             }
             if clock.now() >= key_check_at {
                 ownership::check_key(target);
@@ -105,9 +107,10 @@ impl Turn {
             checked.ok().and_then(|(_, it)| it.last_checked_run(node.cluster_id(), recent));
         self.checked_run = run;
         let only_run = run.filter(|_| !self.prunes_all_runs);
-        if let Some(Err(error)) =
-            owner.filter(|_| is_prune_due).map(|it| prune(target, it, only_run))
-        {
+        let Some(owner) = owner.filter(|_| is_prune_due) else { return };
+        let pruned = prune(target, owner, only_run);
+        metrics.prune_failing.set(f64::from(pruned.is_err()));
+        if let Err(error) = pruned {
             metrics.failures.inc();
             tracing::warn!(target = %url, %error, "cannot prune the backup");
         }

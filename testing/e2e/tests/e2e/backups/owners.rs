@@ -189,3 +189,19 @@ fn a_key_file_that_is_overwritten_under_a_member_is_reported() {
     fs::write(&file, "2".repeat(64)).unwrap();
     wait_for(&member, "unreadable", 1);
 }
+
+#[test]
+fn a_prune_that_fails_is_reported() {
+    let backup = Backup::in_directory();
+    let member = backup.start_member(&["--backup-full-interval=1s"]);
+    wait_for(&member, "last_revision", 1);
+    let mut find = Command::new("find");
+    find.arg(backup.dir.join("target")).args([
+        "-ignore_readdir_race",
+        "-name",
+        "part-0",
+        "-delete",
+    ]);
+    assert!(find.status().unwrap().success());
+    crate::verdicts::assert_warning(&member, &["its last prune has failed"]);
+}

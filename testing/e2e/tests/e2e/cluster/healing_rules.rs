@@ -210,13 +210,14 @@ fn a_voter_that_the_quorum_needs_serves_with_another_peer_url() {
     for voters in [1, 2] {
         let servers = vec![Server::pintle(); voters];
         let mut cluster =
-            Cluster::start("strict-needed", &Vec::from_iter(&servers), &["--strict-membership"]).unwrap();
+            Cluster::start("strict-needed", &Vec::from_iter(&servers), &["--strict-membership"])
+                .unwrap();
         cluster.stop(0).unwrap();
         let url = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
         cluster.add_flag(0, &format!("--initial-advertise-peer-urls={url}"));
         cluster.add_flag(0, &format!("--listen-peer-urls={url}"));
         cluster.restart(0).unwrap();
-        cluster.member(0).wait_for_log("because the quorum needs it").unwrap();
+        wait_for_log(&cluster, 0, "because the quorum needs it");
         cluster.check_equal_hashes().unwrap();
     }
 }
