@@ -35,6 +35,8 @@ pub(crate) enum Item {
     Flags,
     /// The next key has no value in the output of etcdctl: it is empty, or was not asked for.
     NoValue,
+    /// The next key takes the place of an earlier one with its name, as in `consul kv import`.
+    MayRepeat,
     End,
 }
 

@@ -68,6 +68,7 @@ impl ConsulKey {
         if self.field("value").is_none() {
             take(Ok(Item::NoValue))?;
         }
+        take(Ok(Item::MayRepeat))?;
         take(self.to_put().map(Item::Key))
     }
 }

@@ -1,6 +1,7 @@
 //! The keys of a file that was checked. They are kept in a temporary file, so exactly these keys
 //! are imported, also if the input is a pipe or changes meanwhile.
 
+use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -52,6 +53,9 @@ pub(super) struct CheckedFile {
     /// Each put follows its length.
     puts: BufReader<File>,
     pub(super) keys: u64,
+    /// If the format lets keys repeat: how often each one is still to come.
+    occurrences: HashMap<Bytes, u64>,
+    repeated: u64,
     unselected: u64,
     with_lease: u64,
     with_flags: u64,
@@ -83,11 +87,13 @@ impl CheckedFile {
         let (mut exported, mut hashes) = (Bytes::new(), Vec::new());
         let (mut unselected, mut with_lease, mut with_flags) = (0, 0, 0);
         let (mut without_value, mut first_move) = (0, None);
+        let (mut may_repeat, mut occurrences) = (false, HashMap::new());
         key_file::read(input, |line, item| {
             match item {
                 Item::Header(prefix) => exported = prefix,
                 Item::Flags => with_flags += 1,
                 Item::NoValue => without_value += 1,
+                Item::MayRepeat => may_repeat = true,
                 Item::End => {}
                 Item::Key(put) => {
                     progress.add(1);
@@ -102,7 +108,10 @@ impl CheckedFile {
                         first_move = Some([put.key, key.clone()]);
                     }
                     with_lease += u64::from(put.lease != 0);
-                    hashes.push((hasher.hash_one(&key), line));
+                    match may_repeat {
+                        true => *occurrences.entry(key.clone()).or_default() += 1,
+                        false => hashes.push((hasher.hash_one(&key), line)),
+                    }
                     let encoded = PutRequest { key, ..put }.encode_to_vec();
                     let record = [&(encoded.len() as u64).to_be_bytes()[..], &encoded].concat();
                     puts.write_all(&record).map_err(temporary_file_error)?;
@@ -110,27 +119,33 @@ impl CheckedFile {
             }
             Ok(())
         })?;
-        // Two of ten million keys have the same hash by chance in one of 400,000 runs.
-        hashes.sort_unstable();
-        let repeated = hashes.windows(2).filter(|pair| pair[0].0 == pair[1].0);
-        if let Some((second, first)) = repeated.map(|pair| (pair[1].1, pair[0].1)).min() {
-            return Err(format!(
-                "line {second}: a key is repeated; it first occurs in line {first}"
-            ));
-        }
+        check_distinct(&mut hashes)?;
         puts.rewind().map_err(temporary_file_error)?;
-        let (puts, keys) = (BufReader::new(puts.into_parts().0), hashes.len() as u64);
+        let puts = BufReader::new(puts.into_parts().0);
+        let keys = (hashes.len() + occurrences.len()) as u64;
+        let repeated: u64 = occurrences.values().map(|count| count - 1).sum();
         if keys == 0 && unselected > 0 {
             return Err(format!("none of its {unselected} keys begins with --prefix"));
         }
-        let lacks_values = keys > 0 && without_value == keys + unselected;
-        Ok(Self { puts, keys, unselected, with_lease, with_flags, lacks_values, first_move })
+        let lacks_values = keys > 0 && without_value == keys + repeated + unselected;
+        Ok(Self {
+            puts,
+            keys,
+            occurrences,
+            repeated,
+            unselected,
+            with_lease,
+            with_flags,
+            lacks_values,
+            first_move,
+        })
     }
 
     /// Returns a sentence for each kind of key that is not simply copied.
     pub(super) fn notes(&self, leases: LeaseRule) -> Vec<String> {
         let kinds = [
             (self.unselected, "do not begin with --prefix, and are left out"),
+            (self.repeated, "occur again later in the file, and get the later value"),
             (self.with_flags, "have flags or a namespace of Consul, which are not imported"),
             (if self.lacks_values { self.keys } else { 0 }, "have no value, as with --keys-only"),
             (self.with_lease, leases.description()),
@@ -151,11 +166,28 @@ impl CheckedFile {
             self.puts.read_exact(&mut len)?;
             let mut encoded = vec![0; u64::from_be_bytes(len) as usize];
             self.puts.read_exact(&mut encoded)?;
-            bytes += encoded.len() as u64;
-            batch.push(PutRequest::decode(Bytes::from(encoded)).map_err(io::Error::other)?);
+            let put = PutRequest::decode(Bytes::from(encoded)).map_err(io::Error::other)?;
+            match self.occurrences.get_mut(&put.key) {
+                Some(count @ 2..) => *count -= 1,
+                _ => {
+                    bytes += u64::from_be_bytes(len);
+                    batch.push(put);
+                }
+            }
         }
         Ok(Some(batch).filter(|batch| !batch.is_empty()))
     }
+}
+
+/// Checks the hashes of keys, each with its line.
+fn check_distinct(hashes: &mut [(u64, u64)]) -> Result<(), String> {
+    // Two of ten million keys have the same hash by chance in one of 400,000 runs.
+    hashes.sort_unstable();
+    let repeated = hashes.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+    if let Some((second, first)) = repeated.map(|pair| (pair[1].1, pair[0].1)).min() {
+        return Err(format!("line {second}: a key is repeated; it first occurs in line {first}"));
+    }
+    Ok(())
 }
 
 fn temporary_file_error(error: io::Error) -> String {
@@ -163,4 +195,19 @@ fn temporary_file_error(error: io::Error) -> String {
         "cannot write a temporary copy: {}; set TMPDIR to a directory with space for it",
         pintle_goformat::os_error_text(&error)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_value_of_a_key_counts_in_a_file_for_consul() {
+        let text = r#"[{"key":"a","value":"MQ=="}, {"key":"a","value":"Mg=="}]"#;
+        let all = Selection { prefix: None, dest_prefix: None, max_bytes: 100 };
+        let mut file = CheckedFile::check(text.as_bytes(), &all).unwrap();
+        assert_eq!((file.keys, file.repeated), (1, 1));
+        let batch = file.next_batch().unwrap().unwrap();
+        assert_eq!(Vec::from_iter(batch.into_iter().map(|put| put.value)), ["2"]);
+    }
 }
