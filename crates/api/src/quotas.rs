@@ -147,7 +147,9 @@ impl Quotas {
             }
         }
         let reservation = Reservation { quotas: self, costs };
-        if let Some(reason) = Box::pin(self.find_lack_of_space(&reservation.costs)).await? {
+        if !reservation.costs.is_empty()
+            && let Some(reason) = Box::pin(self.find_lack_of_space(&reservation.costs)).await?
+        {
             reservation.end(None);
             return Err(refuse(reason).await);
         }
