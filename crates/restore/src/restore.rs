@@ -359,6 +359,12 @@ pub fn copy_db(
     on_copied: OnCopied<'_>,
 ) -> Result<Backend, Error> {
     copy_snapshot(&**disk, &options.snapshot, path, options.skip_hash_check, on_copied)?;
+    if options.skip_hash_check {
+        tracing::warn!(
+            "if this is the db file of a running or crashed member, it can lack the writes of the \
+             last 5 seconds. `pintle recover` also takes those from the member's log"
+        );
+    }
     // One commit needs few pages. But the search for free ones also finds damage, which the
     // checksum has excluded if there is one.
     let free_pages = match options.skip_hash_check {

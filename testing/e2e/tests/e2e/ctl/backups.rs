@@ -108,7 +108,7 @@ fn a_snapshot_that_arrives_damaged_does_not_replace_the_backup() {
 }
 
 #[test]
-fn status_warns_of_a_missing_checksum() {
+fn status_and_restore_warn_of_a_missing_checksum() {
     let (dir, member) = start(&[]);
     let run = |script| run_ok(&member, dir.path(), script).stderr;
     run("ctl snapshot save s.db; head -c -32 s.db >db");
@@ -116,6 +116,7 @@ fn status_warns_of_a_missing_checksum() {
     for script in ["utl snapshot status db", "ctl snapshot status db"] {
         assert!(run(script).contains("needs --skip-hash-check"), "{script}");
     }
+    assert!(run("utl snapshot restore db --skip-hash-check").contains("can lack the writes"));
 }
 
 #[test]
