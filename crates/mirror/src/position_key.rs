@@ -6,11 +6,8 @@ use std::fmt;
 
 use bytes::Bytes;
 use pintle_client::{ClusterClient, Error, has_revision};
-use pintle_proto::etcdserverpb::request_op::Request;
-use pintle_proto::etcdserverpb::response_op::Response;
-use pintle_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-};
+use pintle_proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
+use pintle_proto::txn;
 
 /// Upper limit of the data in a transaction, if it has several keys. etcd's limit is 1.5 MiB.
 pub(crate) const TRANSACTION_BYTES: usize = 1 << 20;
@@ -69,9 +66,9 @@ impl PositionKey {
     ) -> Result<Commit, Error> {
         compare.push(has_revision(self.key.clone(), self.revision));
         let writes_position = position.is_some();
-        success.extend(position.map(|value| put(self.key.clone(), value, 0)));
+        success.extend(position.map(|value| txn::put(self.key.clone(), value, 0)));
         let range = RangeRequest { key: self.key.clone(), ..Default::default() };
-        let failure = vec![RequestOp { request: Some(Request::RequestRange(range)) }];
+        let failure = vec![txn::range(range)];
         let request = TxnRequest { compare, success, failure };
         let response = client.write(&request).await?;
         if response.succeeded {
@@ -81,12 +78,7 @@ impl PositionKey {
             }
             return Ok(Commit::Done(revision));
         }
-        let current = match response.responses.into_iter().next().and_then(|it| it.response) {
-            Some(Response::ResponseRange(range)) => {
-                range.kvs.first().map_or(0, |kv| kv.mod_revision)
-            }
-            _ => 0,
-        };
+        let current = txn::first_kv(&response.responses, 0).map_or(0, |kv| kv.mod_revision);
         Ok(match current.cmp(&self.revision) {
             Ordering::Less => Commit::Lost,
             Ordering::Equal => Commit::Refused,
@@ -99,16 +91,4 @@ impl fmt::Display for PositionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&String::from_utf8_lossy(&self.key))
     }
-}
-
-/// Returns the operation that writes a key.
-pub(crate) fn put(key: Bytes, value: Bytes, lease: i64) -> RequestOp {
-    let request = PutRequest { key, value, lease, ..Default::default() };
-    RequestOp { request: Some(Request::RequestPut(request)) }
-}
-
-/// Returns the operation that deletes a key.
-pub(crate) fn delete(key: Bytes) -> RequestOp {
-    let request = DeleteRangeRequest { key, ..Default::default() };
-    RequestOp { request: Some(Request::RequestDeleteRange(request)) }
 }

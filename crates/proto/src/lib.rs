@@ -70,6 +70,7 @@ pub mod rpc;
 #[path = "generated/snappb.rs"]
 pub mod snappb;
 pub mod stored;
+pub mod txn;
 #[path = "generated/v3electionpb.rs"]
 pub mod v3electionpb;
 #[path = "generated/v3lockpb.rs"]

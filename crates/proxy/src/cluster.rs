@@ -7,10 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use pintle_api::{Caller, Status};
 use pintle_client::{Channel, Error, Metadata, RetryPolicy};
-use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, Member,
-    MemberListResponse, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+    MemberListResponse, RangeRequest, RangeResponse, TxnRequest,
 };
 use pintle_proto::{Message as _, rpc};
 use tokio::time::sleep;
@@ -130,13 +129,8 @@ async fn register_once(
     let grant = LeaseGrantRequest { ttl: *ttl, ..LeaseGrantRequest::default() };
     let granted = call(rpc::LEASE_GRANT.path, grant.encode_to_vec(), RetryPolicy::NonRepeatable);
     let lease = LeaseGrantResponse::decode(granted.await?).map_err(decode_error)?.id;
-    let put = PutRequest {
-        key: namespace.key(format!("{prefix}/{address}").as_bytes()),
-        value: encode_registration(&host_name(), address).into(),
-        lease,
-        ..PutRequest::default()
-    };
-    let op = RequestOp { request: Some(Request::RequestPut(put)) };
+    let key = namespace.key(format!("{prefix}/{address}").as_bytes());
+    let op = pintle_proto::txn::put(key, encode_registration(&host_name(), address).into(), lease);
     let txn = TxnRequest { success: vec![op], ..TxnRequest::default() };
     call(rpc::TXN.path, txn.encode_to_vec(), RetryPolicy::NonRepeatable).await?;
     tracing::info!(addr = address, "lease-ttl" = ttl, "registered session with lease");

@@ -8,6 +8,7 @@ use pintle_mvcc::{EventKind, WatchContent};
 use pintle_proto::Message;
 use pintle_proto::etcdserverpb::{ResponseHeader, TxnRequest};
 use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::txn;
 use pintle_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
@@ -41,14 +42,14 @@ pub(super) async fn campaign(
     let key = queued_key::queue_key(&prefix, lease);
     let reply = client
         .txn(&TxnRequest {
-            compare: vec![queued_key::has_create_revision(&key, 0)],
-            success: vec![queued_key::put_op(&key, request.value.clone(), lease)],
-            failure: vec![queued_key::range_op(queued_key::get_key(&key))],
+            compare: vec![txn::has_create_revision(&key, 0)],
+            success: vec![txn::put(key.clone(), request.value.clone(), lease)],
+            failure: vec![txn::range(queued_key::get_key(&key))],
         })
         .await?;
     // A repeated request with the same lease keeps the place of its key in the queue, but may bring
     // a new value.
-    let existing = queued_key::first_kv(&reply.responses, 0).filter(|_| !reply.succeeded);
+    let existing = txn::first_kv(&reply.responses, 0).filter(|_| !reply.succeeded);
     let has_new_value = existing.is_some_and(|existing| existing.value != request.value);
     let create_revision = match existing {
         Some(existing) => existing.create_revision,
@@ -82,8 +83,8 @@ async fn put_value(
     value: Bytes,
 ) -> Result<Option<ResponseHeader>, Status> {
     let request = TxnRequest {
-        compare: vec![queued_key::has_create_revision(&leader.key, leader.rev)],
-        success: vec![queued_key::put_op(&leader.key, value, leader.lease)],
+        compare: vec![txn::has_create_revision(&leader.key, leader.rev)],
+        success: vec![txn::put(leader.key.clone(), value, leader.lease)],
         failure: Vec::new(),
     };
     let reply = client.txn(&request).await?;
@@ -113,8 +114,8 @@ pub(super) async fn resign(
     let request: ResignRequest = decode(request)?;
     let leader = require_leader_key(request.leader)?;
     let delete = TxnRequest {
-        compare: vec![queued_key::has_create_revision(&leader.key, leader.rev)],
-        success: vec![queued_key::delete_op(&leader.key)],
+        compare: vec![txn::has_create_revision(&leader.key, leader.rev)],
+        success: vec![txn::delete(leader.key)],
         failure: Vec::new(),
     };
     let reply = LocalClient::new(services, caller).txn(&delete).await?;

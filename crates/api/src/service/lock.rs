@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pintle_proto::etcdserverpb::TxnRequest;
+use pintle_proto::txn;
 use pintle_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 use super::local_client::LocalClient;
@@ -25,20 +26,20 @@ pub(super) async fn lock(
     let lease = client.lease_or_new(request.lease).await?;
     let prefix = queued_key::queue_prefix(&request.name);
     let key = queued_key::queue_key(&prefix, lease);
-    let get_holder = || queued_key::range_op(queued_key::get_oldest(&prefix));
+    let get_holder = || txn::range(queued_key::get_oldest(&prefix));
     let reply = client
         .txn(&TxnRequest {
-            compare: vec![queued_key::has_create_revision(&key, 0)],
-            success: vec![queued_key::put_op(&key, Bytes::new(), lease), get_holder()],
-            failure: vec![queued_key::range_op(queued_key::get_key(&key)), get_holder()],
+            compare: vec![txn::has_create_revision(&key, 0)],
+            success: vec![txn::put(key.clone(), Bytes::new(), lease), get_holder()],
+            failure: vec![txn::range(queued_key::get_key(&key)), get_holder()],
         })
         .await?;
     // A repeated request with the same lease keeps the place of its key in the queue.
-    let create_revision = match queued_key::first_kv(&reply.responses, 0) {
+    let create_revision = match txn::first_kv(&reply.responses, 0) {
         Some(existing) if !reply.succeeded => existing.create_revision,
         _ => queued_key::header_revision(reply.header.as_ref()),
     };
-    let holder = queued_key::first_kv(&reply.responses, 1);
+    let holder = txn::first_kv(&reply.responses, 1);
     if holder.is_none_or(|holder| holder.create_revision == create_revision) {
         return Ok(encode(&LockResponse { header: reply.header, key }));
     }

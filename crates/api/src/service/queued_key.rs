@@ -7,16 +7,9 @@
 
 use bytes::Bytes;
 use pintle_mvcc::{EventKind, WatchBatch, WatchContent};
-use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use pintle_proto::etcdserverpb::request_op::Request;
-use pintle_proto::etcdserverpb::response_op::Response;
-use pintle_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, ResponseOp,
-    TxnRequest,
-};
-use pintle_proto::mvccpb::KeyValue;
-use pintle_proto::prefix_end;
+use pintle_proto::etcdserverpb::{RangeRequest, ResponseHeader, TxnRequest};
+use pintle_proto::{prefix_end, txn};
 
 use super::local_client::LocalClient;
 use crate::status::Status;
@@ -48,39 +41,6 @@ pub(super) fn get_oldest(prefix: &Bytes) -> RangeRequest {
 /// Returns the request for a single key.
 pub(super) fn get_key(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..RangeRequest::default() }
-}
-
-/// Returns the condition that a key has this create revision; 0 means that it does not exist.
-pub(super) fn has_create_revision(key: &Bytes, revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Create.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-        ..Compare::default()
-    }
-}
-
-pub(super) fn range_op(request: RangeRequest) -> RequestOp {
-    RequestOp { request: Some(Request::RequestRange(request)) }
-}
-
-pub(super) fn put_op(key: &Bytes, value: Bytes, lease: i64) -> RequestOp {
-    let request = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
-    RequestOp { request: Some(Request::RequestPut(request)) }
-}
-
-pub(super) fn delete_op(key: &Bytes) -> RequestOp {
-    let request = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
-    RequestOp { request: Some(Request::RequestDeleteRange(request)) }
-}
-
-/// Returns the first key of the range response at an index of a transaction's responses.
-pub(super) fn first_kv(responses: &[ResponseOp], index: usize) -> Option<&KeyValue> {
-    match responses.get(index)?.response.as_ref()? {
-        Response::ResponseRange(range) => range.kvs.first(),
-        _ => None,
-    }
 }
 
 pub(super) fn header_revision(header: Option<&ResponseHeader>) -> i64 {
@@ -179,8 +139,8 @@ impl Drop for QueuedKey {
 /// Deletes a key if it still has this create revision.
 async fn delete_key(client: LocalClient, key: Bytes, create_revision: i64) {
     let request = TxnRequest {
-        compare: vec![has_create_revision(&key, create_revision)],
-        success: vec![delete_op(&key)],
+        compare: vec![txn::has_create_revision(&key, create_revision)],
+        success: vec![txn::delete(key)],
         failure: Vec::new(),
     };
     if let Err(status) = client.txn(&request).await {
@@ -217,7 +177,7 @@ mod tests {
             let lease = client.lease_or_new(0).await.expect("a lease is granted");
             let own_key = get_key(&queue_key(&queue_prefix(b"name"), lease));
             let has_key = async || client.range(&own_key).await.expect("readable").count == 1;
-            write(put_op(&older, Bytes::new(), 0)).await;
+            write(txn::put(older.clone(), Bytes::new(), 0)).await;
             let mut call = Box::pin(start(Arc::clone(&member.services), "name".into(), lease));
             for _ in 0..reads {
                 let reply = test_reads::run_to_next(call.as_mut()).await;
@@ -227,7 +187,7 @@ mod tests {
                     assert_eq!(reads, 3, "it reads the older keys and its own, then ends");
                     return member.stop();
                 }
-                write(delete_op(&older)).await;
+                write(txn::delete(older.clone())).await;
             }
             let tasks = runtime.num_alive_tasks();
             drop(call);

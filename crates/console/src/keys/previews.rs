@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pintle_client::ClusterClient;
-use pintle_proto::etcdserverpb::request_op::Request;
-use pintle_proto::etcdserverpb::response_op::Response;
 use pintle_proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use pintle_proto::txn;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -36,10 +35,8 @@ pub(super) async fn add(client: &ClusterClient, page: &mut Value, keys: Vec<(usi
         let Ok(reply) = client.read(&TxnRequest { success, ..Default::default() }).await else {
             return;
         };
-        for ((at, _), op) in keys.iter().zip(reply.responses) {
-            if let Some(Response::ResponseRange(range)) = op.response
-                && let Some(kv) = range.kvs.first()
-            {
+        for (index, (at, _)) in keys.iter().enumerate() {
+            if let Some(kv) = txn::first_kv(&reply.responses, index) {
                 read_bytes += kv.value.len();
                 page["entries"][at]["preview"] = describe(&kv.value);
                 page["entries"][at]["lease"] = lease_id(kv.lease).into();
@@ -52,6 +49,5 @@ pub(super) async fn add(client: &ClusterClient, page: &mut Value, keys: Vec<(usi
 }
 
 fn read_op(key: Bytes) -> RequestOp {
-    let range = RangeRequest { key, serializable: true, ..Default::default() };
-    RequestOp { request: Some(Request::RequestRange(range)) }
+    txn::range(RangeRequest { key, serializable: true, ..Default::default() })
 }

@@ -5,11 +5,10 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use bytes::Bytes;
 use pintle_cli::{FlagKind, flag};
-use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::{RangeResponse, TxnRequest};
-use pintle_proto::prefix_end;
+use pintle_proto::{prefix_end, txn};
 
-use super::session::{Session, key_value, operation, wait_for_change};
+use super::session::{Session, wait_for_change};
 use super::signals::Signals;
 use super::{CONCURRENCY, Command};
 use crate::{Context, Error};
@@ -63,13 +62,13 @@ async fn campaign(context: &mut Context, name: &OsStr, proposal: &OsStr) -> Resu
 /// Adds the session's key to the candidates, waits until it is the first, and returns it.
 async fn win(session: &Session, proposal: Bytes) -> Result<RangeResponse, Error> {
     let request = TxnRequest {
-        compare: vec![session.created_at(0)],
+        compare: vec![txn::has_create_revision(&session.key, 0)],
         success: vec![session.put(proposal)],
-        failure: vec![operation(Request::RequestRange(session.get()))],
+        failure: vec![txn::range(session.get())],
     };
     let reply = session.client.write(&request).await?;
     let revision = reply.header.unwrap_or_default().revision;
-    let created = key_value(&reply, 0).map_or(revision, |own| own.create_revision);
+    let created = txn::first_kv(&reply.responses, 0).map_or(revision, |own| own.create_revision);
     session.wait_for_turn(created).await?.ok_or_else(|| Error::failed(EXPIRED))
 }
 

@@ -12,13 +12,13 @@ use pintle_cli::{Flag, FlagKind, flag};
 use pintle_goformat::os_error_text;
 use pintle_print::text::quote;
 use pintle_proto::etcdserverpb::TxnRequest;
-use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::txn;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::session::{Loss, Session, key_value, operation};
+use super::session::{Loss, Session};
 use super::signals::{Signals, signal_name};
 use super::{CONCURRENCY, Command};
 use crate::group_guard::GroupGuard;
@@ -112,16 +112,17 @@ async fn lock(context: &mut Context) -> Result<(), Error> {
 /// Adds the session's key to the queue, and waits until it is the first. Returns the revision at
 /// which the lock was acquired.
 async fn acquire(session: &Session) -> Result<i64, Error> {
-    let get_owner = || operation(Request::RequestRange(session.get_owner()));
+    let get_owner = || txn::range(session.get_owner());
     let request = TxnRequest {
-        compare: vec![session.created_at(0)],
+        compare: vec![txn::has_create_revision(&session.key, 0)],
         success: vec![session.put(Bytes::new()), get_owner()],
-        failure: vec![operation(Request::RequestRange(session.get())), get_owner()],
+        failure: vec![txn::range(session.get()), get_owner()],
     };
     let reply = session.client.write(&request).await?;
     let revision = reply.header.unwrap_or_default().revision;
-    let created = key_value(&reply, 0).map_or(revision, |own| own.create_revision);
-    let is_first = key_value(&reply, 1).is_none_or(|owner| owner.create_revision == created);
+    let created = txn::first_kv(&reply.responses, 0).map_or(revision, |own| own.create_revision);
+    let is_first =
+        txn::first_kv(&reply.responses, 1).is_none_or(|owner| owner.create_revision == created);
     if is_first && session.has_valid_lease().await {
         return Ok(revision);
     }

@@ -12,17 +12,13 @@ use bytes::Bytes;
 use pintle_client::{ClusterClient, Error as CallError};
 use pintle_print::text::quote;
 use pintle_proto::Code;
-use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use pintle_proto::etcdserverpb::request_op::Request;
-use pintle_proto::etcdserverpb::response_op::Response;
 use pintle_proto::etcdserverpb::watch_request::RequestUnion;
 use pintle_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
-    RequestOp, TxnResponse, WatchCreateRequest, WatchRequest,
+    DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RangeResponse, RequestOp,
+    WatchCreateRequest, WatchRequest,
 };
-use pintle_proto::mvccpb::KeyValue;
-use pintle_proto::{prefix_end, rpc};
+use pintle_proto::{prefix_end, rpc, txn};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -133,21 +129,9 @@ impl Session {
         Err(Error::failed(expired))
     }
 
-    /// Returns the condition that the key was created at this revision; 0 if it does not exist.
-    pub(super) fn created_at(&self, revision: i64) -> Compare {
-        Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Create.into(),
-            key: self.key.clone(),
-            target_union: Some(TargetUnion::CreateRevision(revision)),
-            ..Compare::default()
-        }
-    }
-
     /// Returns the request to write the key with the session's lease.
     pub(super) fn put(&self, value: Bytes) -> RequestOp {
-        let (key, lease) = (self.key.clone(), self.lease);
-        operation(Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() }))
+        txn::put(self.key.clone(), value, self.lease)
     }
 
     /// Deletes the key within `--command-timeout`, so that others need not wait for the end of the
@@ -242,19 +226,6 @@ async fn wait_for_expiry(mut expiry: watch::Receiver<Instant>) -> Loss {
             Ok(Err(_)) => return Loss::Deleted,
             Err(_) => return Loss::NotRenewed,
         }
-    }
-}
-
-/// Returns a request for a transaction.
-pub(super) fn operation(request: Request) -> RequestOp {
-    RequestOp { request: Some(request) }
-}
-
-/// Returns the first key that a transaction has read with this request.
-pub(super) fn key_value(reply: &TxnResponse, request: usize) -> Option<&KeyValue> {
-    match &reply.responses.get(request)?.response {
-        Some(Response::ResponseRange(range)) => range.kvs.first(),
-        _ => None,
     }
 }
 

@@ -13,16 +13,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use pintle_client::{ClusterClient, PageReader, has_revision};
-use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::response_op::Response;
-use pintle_proto::etcdserverpb::{
-    DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest,
-};
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, RangeRequest, TxnRequest};
 use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::txn::{delete, put, range};
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
-use crate::position_key::{Commit, PositionKey, delete, put};
+use crate::position_key::{Commit, PositionKey};
 
 /// The version of the position. Version 0 lacks `version`, `diverged` and `processes`.
 const VERSION: u32 = 1;
@@ -239,10 +237,8 @@ impl Target {
     pub(super) async fn read_single_copies(&mut self, paths: &[&str]) -> Result<Copies, Failure> {
         let keys =
             paths.iter().flat_map(|path| [(self.key(path), true), (self.record_key(path), false)]);
-        let success = keys.map(|(key, keys_only)| {
-            let range = RangeRequest { key, keys_only, ..Default::default() };
-            RequestOp { request: Some(Request::RequestRange(range)) }
-        });
+        let success = keys
+            .map(|(key, keys_only)| range(RangeRequest { key, keys_only, ..Default::default() }));
         let request = TxnRequest { success: success.collect(), ..Default::default() };
         let response = self.client.write(&request).await?;
         let mut kvs = response.responses.into_iter().map(|response| match response.response {

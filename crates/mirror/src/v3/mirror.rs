@@ -10,6 +10,7 @@ use pintle_client::cancel_reason;
 use pintle_proto::etcdserverpb::{RequestOp, ResponseHeader, WatchResponse};
 use pintle_proto::mvccpb::event::EventType;
 use pintle_proto::mvccpb::{Event, KeyValue};
+use pintle_proto::txn::{delete, put};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::failure::Failure;
@@ -18,7 +19,6 @@ use super::position::{Position, VERSION};
 use super::session::{Session, wait_for_end};
 use super::source::{Source, read_lease, wait_for_disconnect};
 use super::target::{Target, is_position, split};
-use crate::position_key::{delete, put};
 use crate::retry::RETRY_INTERVAL;
 
 /// The interval at which the progress is determined while there are no changes.

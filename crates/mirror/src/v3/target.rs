@@ -365,7 +365,6 @@ pub(super) fn split(
 #[cfg(test)]
 mod tests {
     use super::{Names, split};
-    use crate::position_key::put;
 
     #[test]
     fn copies_have_the_prefix_of_the_target() {
@@ -385,7 +384,7 @@ mod tests {
     #[test]
     fn transactions_have_a_limited_size() {
         let sizes = |count: usize, len: usize| {
-            let operation = put("k".into(), "v".repeat(len).into(), 0);
+            let operation = pintle_proto::txn::put("k".into(), "v".repeat(len).into(), 0);
             let transactions = split(vec![operation; count], 3, 1000);
             transactions.iter().map(Vec::len).collect::<Vec<_>>()
         };

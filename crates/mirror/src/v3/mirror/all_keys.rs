@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use pintle_client::PageReader;
 use pintle_proto::etcdserverpb::{RequestOp, ResponseHeader};
+use pintle_proto::txn::{delete, put};
 
 use super::super::comparison::{Comparison, Pair};
 use super::super::failure::Failure;
 use super::super::target::{is_position, split};
 use super::Mirror;
-use crate::position_key::{TRANSACTION_BYTES, delete, put};
+use crate::position_key::TRANSACTION_BYTES;
 
 /// The state of a pass over the keys of one revision.
 struct Cursor {
