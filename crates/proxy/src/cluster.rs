@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use crate::namespace::Namespace;
 use crate::proxy::Proxy;
-use crate::status::{self, encode, metadata};
+use crate::status::encode;
 
 /// The delay before the proxy registers again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -37,14 +37,8 @@ pub(crate) async fn member_list(
 ) -> Result<Bytes, Status> {
     let address = &proxy.options.advertise_client_url;
     if address.is_empty() {
-        let metadata = metadata(&caller);
-        let call = proxy.channel.unary(
-            rpc::MEMBER_LIST.path,
-            &metadata,
-            &request,
-            RetryPolicy::Repeatable,
-        );
-        return call.await.map_err(status::from_client_error);
+        let path = rpc::MEMBER_LIST.path;
+        return proxy.call_member(&caller, path, &request, RetryPolicy::Repeatable).await;
     }
     let mut members = match &proxy.options.registration {
         Some(registration) => registered_proxies(&proxy, &caller, &registration.prefix).await,
@@ -69,10 +63,8 @@ async fn registered_proxies(proxy: &Proxy, caller: &Caller, prefix: &str) -> Vec
     proxy.namespace.add_prefix(&mut key, &mut range_end);
     let request = RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() };
     let request = request.encode_to_vec();
-    let result = proxy
-        .channel
-        .unary(rpc::RANGE.path, &metadata(caller), &request, RetryPolicy::Repeatable)
-        .await;
+    let result =
+        proxy.call_member(caller, rpc::RANGE.path, &request, RetryPolicy::Repeatable).await;
     let reply = result.ok().and_then(|reply| RangeResponse::decode(reply).ok()).unwrap_or_default();
     reply.kvs.iter().filter_map(|kv| decode_registration(&kv.value)).collect()
 }

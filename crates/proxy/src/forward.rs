@@ -16,11 +16,7 @@ pub(crate) async fn unary(
     request: Bytes,
     repeat: RetryPolicy,
 ) -> Result<Bytes, Status> {
-    proxy
-        .channel
-        .unary(path, &metadata(&caller), &request, repeat)
-        .await
-        .map_err(status::from_client_error)
+    proxy.call_member(&caller, path, &request, repeat).await
 }
 
 /// Like [`unary`], for calls that change users or permissions: clears the cache afterwards.
@@ -30,8 +26,7 @@ pub(crate) async fn auth_change(
     path: &'static str,
     request: Bytes,
 ) -> Result<Bytes, Status> {
-    let outcome =
-        unary(Arc::clone(&proxy), caller, path, request, RetryPolicy::NonRepeatable).await;
+    let outcome = proxy.call_member(&caller, path, &request, RetryPolicy::NonRepeatable).await;
     proxy.cache.clear();
     outcome
 }

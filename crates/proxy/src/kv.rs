@@ -32,7 +32,8 @@ impl Proxy {
         if key.is_empty() && !self.namespace.is_empty() { Err(empty_key()) } else { Ok(()) }
     }
 
-    async fn call_member(
+    /// Calls a member with the credentials of the caller.
+    pub(crate) async fn call_member(
         &self,
         caller: &Caller,
         path: &str,
@@ -43,6 +44,11 @@ impl Proxy {
             .unary(path, &metadata(caller), request, repeat)
             .await
             .map_err(status::from_client_error)
+    }
+
+    /// Calls a member for a request that must not be executed twice.
+    async fn write(&self, caller: &Caller, path: &str, request: &[u8]) -> Result<Bytes, Status> {
+        self.call_member(caller, path, request, RetryPolicy::NonRepeatable).await
     }
 
     /// Calls a member for a request that only reads. With `--experimental-serializable-ordering`, a
@@ -141,14 +147,10 @@ pub(crate) async fn put(
     let keys = KeyRange { key: put.key.clone(), range_end: Bytes::new() };
     let _invalidation = proxy.cache.invalidate(vec![keys]);
     if proxy.namespace.is_empty() {
-        return proxy
-            .call_member(&caller, rpc::PUT.path, &request, RetryPolicy::NonRepeatable)
-            .await;
+        return proxy.write(&caller, rpc::PUT.path, &request).await;
     }
     put.key = proxy.namespace.key(&put.key);
-    let reply = proxy
-        .call_member(&caller, rpc::PUT.path, &put.encode_to_vec(), RetryPolicy::NonRepeatable)
-        .await?;
+    let reply = proxy.write(&caller, rpc::PUT.path, &put.encode_to_vec()).await?;
     let mut reply: PutResponse = decode_reply(reply)?;
     proxy.namespace.strip_put_reply(&mut reply);
     Ok(encode(&reply))
@@ -164,19 +166,10 @@ pub(crate) async fn delete_range(
     let keys = KeyRange { key: delete.key.clone(), range_end: delete.range_end.clone() };
     let _invalidation = proxy.cache.invalidate(vec![keys]);
     if proxy.namespace.is_empty() {
-        return proxy
-            .call_member(&caller, rpc::DELETE_RANGE.path, &request, RetryPolicy::NonRepeatable)
-            .await;
+        return proxy.write(&caller, rpc::DELETE_RANGE.path, &request).await;
     }
     proxy.namespace.add_prefix(&mut delete.key, &mut delete.range_end);
-    let reply = proxy
-        .call_member(
-            &caller,
-            rpc::DELETE_RANGE.path,
-            &delete.encode_to_vec(),
-            RetryPolicy::NonRepeatable,
-        )
-        .await?;
+    let reply = proxy.write(&caller, rpc::DELETE_RANGE.path, &delete.encode_to_vec()).await?;
     let mut reply: DeleteRangeResponse = decode_reply(reply)?;
     proxy.namespace.strip_delete_reply(&mut reply);
     Ok(encode(&reply))
@@ -210,9 +203,7 @@ pub(crate) async fn txn(
     };
     let reply = match is_read_only {
         true => proxy.read_in_order(&caller, rpc::TXN.path, &request).await?,
-        false => {
-            proxy.call_member(&caller, rpc::TXN.path, &request, RetryPolicy::NonRepeatable).await?
-        }
+        false => proxy.write(&caller, rpc::TXN.path, &request).await?,
     };
     if proxy.namespace.is_empty() {
         return Ok(reply);
@@ -262,8 +253,7 @@ pub(crate) async fn compact(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let CompactionRequest { revision, .. } = decode(&request)?;
-    let reply =
-        proxy.call_member(&caller, rpc::COMPACT.path, &request, RetryPolicy::NonRepeatable).await?;
+    let reply = proxy.write(&caller, rpc::COMPACT.path, &request).await?;
     proxy.cache.compact(revision);
     Ok(reply)
 }

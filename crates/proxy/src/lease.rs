@@ -28,14 +28,8 @@ pub(crate) async fn time_to_live(
     caller: Caller,
     request: Bytes,
 ) -> Result<Bytes, Status> {
-    let metadata = metadata(&caller);
-    let call = proxy.channel.unary(
-        rpc::LEASE_TIME_TO_LIVE.path,
-        &metadata,
-        &request,
-        RetryPolicy::Repeatable,
-    );
-    let reply = call.await.map_err(status::from_client_error)?;
+    let path = rpc::LEASE_TIME_TO_LIVE.path;
+    let reply = proxy.call_member(&caller, path, &request, RetryPolicy::Repeatable).await?;
     if proxy.namespace.is_empty() {
         return Ok(reply);
     }
