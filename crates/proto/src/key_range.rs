@@ -35,9 +35,7 @@ pub fn from_key(key: Bytes) -> (Bytes, Bytes) {
 
 /// Returns the first possible key after this one.
 pub fn key_after(key: &[u8]) -> Bytes {
-    let mut next = key.to_vec();
-    next.push(0);
-    next.into()
+    [key, &[0]].concat().into()
 }
 
 /// Returns the prefix with which a key is counted in statistics: its first `depth` directories. If

@@ -9,6 +9,7 @@ use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     range_request::{SortOrder, SortTarget},
 };
+use pintle_proto::key_range::key_after;
 
 use crate::error;
 use crate::status::Status;
@@ -145,10 +146,7 @@ struct Intervals {
 impl Intervals {
     fn add_range(&mut self, key: &Bytes, range_end: &Bytes) {
         if range_end.is_empty() {
-            let mut next = Vec::with_capacity(key.len() + 1);
-            next.extend_from_slice(key);
-            next.push(0);
-            self.add(key.clone(), Bytes::from(next));
+            self.add(key.clone(), key_after(key));
         } else if key < range_end {
             self.add(key.clone(), range_end.clone());
         }

@@ -11,6 +11,7 @@ use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest,
     ResponseHeader, TxnRequest,
 };
+use pintle_proto::key_range::key_after;
 use pintle_state::{RangeReply, Reply};
 
 use super::reply_share::{ReplyShare, rows_memory};
@@ -103,7 +104,7 @@ pub(super) async fn range_stream(
             return services.authorizer.check_auth_revision(permitted);
         }
         let last = rows.kvs.last().and_then(|kv| pintle_mvcc::KvFields::parse(kv).ok());
-        request.key = last.map(|kv| next_key(kv.key)).unwrap_or_default();
+        request.key = last.map(|kv| key_after(kv.key)).unwrap_or_default();
         let message = reply::rows(&rows.kvs);
         chunk_rows = next_chunk_rows(chunk_rows, message.len(), services.limits.request_bytes);
         rpc::send(&mut *replies, stream_response(&message)).await?;
@@ -143,14 +144,6 @@ async fn send_sorted_range(
     }
     let message = reply::range(range_header(services, &rows), &rows);
     rpc::send(replies, stream_response(&message)).await
-}
-
-/// Returns the key directly after this one.
-fn next_key(key: &[u8]) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    Bytes::from(next)
 }
 
 /// Doubles or halves the number of rows until a chunk has about half to twice the size of a

@@ -1,6 +1,7 @@
 use bytes::Bytes;
 use pintle_proto::authpb::permission::Type;
 use pintle_proto::authpb::{Permission, Role};
+use pintle_proto::key_range::key_after;
 
 /// The exclusive end of a range of keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,11 +105,7 @@ fn merge_ranges<'a>(permissions: impl Iterator<Item = &'a Permission>) -> Vec<(B
 
 fn range_end_of(permission: &Permission) -> RangeEnd {
     match permission.range_end.as_ref() {
-        [] => {
-            let mut next = permission.key.to_vec();
-            next.push(0);
-            RangeEnd::Key(next.into())
-        }
+        [] => RangeEnd::Key(key_after(&permission.key)),
         [0] => RangeEnd::Unbounded,
         _ => RangeEnd::Key(permission.range_end.clone()),
     }

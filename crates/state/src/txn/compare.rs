@@ -1,9 +1,9 @@
 use std::cmp::Ordering;
 
-use bytes::Bytes;
 use pintle_mvcc::{KeyRange, KvFields};
 use pintle_proto::etcdserverpb::Compare;
 use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::key_range::key_after;
 
 use super::{KeyMetadata, KeyView};
 use crate::Error;
@@ -114,10 +114,7 @@ impl KeyMetadata {
 
 /// Returns the part of a range after a key in it.
 fn range_after(range: &KeyRange, key: &[u8]) -> KeyRange {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    let next = Bytes::from(next);
+    let next = key_after(key);
     match range.end() {
         Some(end) => KeyRange::Between(next, end.clone()),
         None => KeyRange::From(next),
