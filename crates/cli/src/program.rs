@@ -18,7 +18,7 @@ use crate::flag::{Flag, FlagKind, Flags, flag};
 use crate::similar::did_you_mean;
 
 pub use completion::{SHELLS, completion};
-pub use examples::example_lines;
+pub use examples::{example_lines, shell_words};
 pub use help::flag_lines;
 pub use similar::similar_names;
 pub use topic::Topic;

@@ -69,10 +69,11 @@ impl<R: 'static> Program<R> {
     /// Checks that an example is valid, and calls the command in the title.
     fn check_example(&'static self, title: &str, line: &str) -> Result<(), String> {
         let words = shell_words(split_comment(line).0);
-        let is_program = |word: &OsString| word == self.root.name();
+        let is_program = |word: &String| word == self.root.name();
         let start = words.iter().position(is_program).ok_or("does not call the program")?;
-        let is_end = |word: &&OsString| ["|", "<", ">", "&"].iter().all(|end| *word != end);
-        let arguments: Vec<_> = words.iter().skip(start + 1).take_while(is_end).cloned().collect();
+        let is_end = |word: &&String| !["|", "<", ">", "&"].contains(&word.as_str());
+        let arguments: Vec<_> =
+            words.iter().skip(start + 1).take_while(is_end).map(OsString::from).collect();
         let (path, rest) = self.find(&arguments)?;
         let path: &Path<R> = &path;
         let names: Vec<_> = path.iter().map(|command| command.name()).collect();
@@ -100,20 +101,20 @@ fn split_comment(example: &str) -> (&str, &str) {
     (line.trim_end(), comment.trim_start())
 }
 
-/// Splits a line into words as a shell does. Backslashes have no meaning.
-fn shell_words(line: &str) -> Vec<OsString> {
+/// Splits a command line as a shell does, without variables and escapes.
+pub fn shell_words(line: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    for mark in line.chars() {
-        match mark {
-            '\'' | '"' if quote.is_none() => {
-                quote = Some(mark);
+    for c in line.chars() {
+        match quote {
+            Some(end) if c == end => quote = None,
+            None if c == '"' || c == '\'' => {
+                quote = Some(c);
                 word.get_or_insert_default();
             }
-            _ if quote == Some(mark) => quote = None,
-            ' ' if quote.is_none() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(mark),
+            None if c.is_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(c),
         }
     }
     words.extend(word);
-    words.into_iter().map(OsString::from).collect()
+    words
 }

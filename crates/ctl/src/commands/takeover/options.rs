@@ -4,6 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use pintle_cli::program::shell_words;
 use pintle_print::finding::Finding;
 
 use crate::Error;
@@ -91,14 +92,14 @@ impl Options {
         }
         // The arguments of a container are a list.
         let items = lines.iter().filter_map(|line| line.strip_prefix("- "));
-        let items = items.flat_map(split_words).filter(|word| is_flag(word));
+        let items = items.flat_map(shell_words).filter(|word| is_flag(word));
         let items: Vec<String> = items.collect();
         if !items.is_empty() {
             return Options::Flags(items);
         }
         // Of a unit, only the line with the program.
         let start = lines.iter().find_map(|line| line.strip_prefix("ExecStart="));
-        let words = split_words(&start.map_or_else(|| lines.join(" "), str::to_owned));
+        let words = shell_words(&start.map_or_else(|| lines.join(" "), str::to_owned));
         let flags: Vec<_> = words.into_iter().skip_while(|word| !is_flag(word)).collect();
         if flags.is_empty() { Options::ConfigFile } else { Options::Flags(flags) }
     }
@@ -119,24 +120,6 @@ fn variable(line: &str) -> Option<(String, String)> {
 fn is_flag(word: &str) -> bool {
     let name = word.strip_prefix('-').map(|rest| rest.strip_prefix('-').unwrap_or(rest));
     name.is_some_and(|name| name.starts_with(|c: char| c.is_ascii_alphabetic()))
-}
-
-/// Splits a command line as a shell does, without variables and escapes.
-fn split_words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    for c in line.chars() {
-        match quote {
-            Some(end) if c == end => quote = None,
-            None if c == '"' || c == '\'' => {
-                quote = Some(c);
-                word.get_or_insert_default();
-            }
-            None if c.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(c),
-        }
-    }
-    words.extend(word);
-    words
 }
 
 #[cfg(test)]
