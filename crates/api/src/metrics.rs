@@ -4,7 +4,7 @@ mod sharded_histogram;
 
 use std::sync::{Arc, OnceLock};
 
-use prometheus::core::Collector;
+pub use pintle_node::register_metric;
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
 
 use crate::status::Code;
@@ -12,16 +12,6 @@ use sharded_histogram::ShardedHistogram;
 
 /// Number of pairs of call kind and API version that are counted without a lookup by labels.
 const CACHED_CLIENT_COUNTERS: usize = 32;
-
-/// Adds a new metric to a registry, and returns it. Panics if its name is invalid or taken.
-pub fn register_metric<M: Collector + Clone + 'static>(
-    registry: &Registry,
-    metric: prometheus::Result<M>,
-) -> M {
-    let metric = metric.expect("name and labels are well formed");
-    registry.register(Box::new(metric.clone())).expect("the name is registered once");
-    metric
-}
 
 pub(crate) fn register_counter(registry: &Registry, name: &str, help: &str) -> IntCounter {
     register_metric(registry, IntCounter::new(name, help))

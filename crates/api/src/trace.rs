@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_env::nanos;
 use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, RangeRequest, TxnRequest, WatchCreateRequest,
@@ -167,10 +168,6 @@ fn random(bytes: usize) -> Option<Bytes> {
     let mut id = vec![0; bytes];
     getrandom::fill(&mut id).ok()?;
     Some(id.into())
-}
-
-fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// A running span. It ends when the last reference is dropped.

@@ -70,6 +70,7 @@ pub use maintenance::Maintenance;
 pub use membership::Membership;
 pub use membership::cluster_version::Versions;
 pub use node::Node;
+pub use observability::metrics::register_metric;
 pub use observability::request_text::text;
 pub use options::{
     AutoCompaction, Bootstrap, CompactionOptions, Environment, Feature, Options, Protections,

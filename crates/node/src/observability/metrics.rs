@@ -28,7 +28,7 @@ macro_rules! metrics {
             fn default() -> Self {
                 let registry = Registry::new();
                 Self {
-                    $($field: register(&registry, $metric),)*
+                    $($field: register_metric(&registry, $metric),)*
                     durations: RequestDurations::new(&registry),
                     v2: OnceLock::new(),
                     registry,
@@ -151,8 +151,8 @@ impl Drop for PendingProposal<'_> {
     }
 }
 
-/// Adds a new metric to a registry, and returns it.
-pub(crate) fn register<M: Collector + Clone + 'static>(
+/// Adds a new metric to a registry, and returns it. Panics if its name is invalid or taken.
+pub fn register_metric<M: Collector + Clone + 'static>(
     registry: &Registry,
     metric: prometheus::Result<M>,
 ) -> M {

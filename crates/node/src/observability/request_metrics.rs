@@ -10,7 +10,7 @@ use pintle_proto::etcdserverpb::{
 use pintle_state::{OpReply, TxnReply};
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, Registry};
 
-use crate::observability::metrics::{Metrics, histogram_opts, register};
+use crate::observability::metrics::{Metrics, histogram_opts, register_metric};
 
 macro_rules! request_kinds {
     ($($variant:ident, $field:ident, $name:literal;)*) => {
@@ -92,7 +92,7 @@ impl DurationMetric {
         names: &[&str],
         labels: fn(RequestKind) -> Vec<&'static str>,
     ) -> Self {
-        let family = register(registry, HistogramVec::new(opts, names));
+        let family = register_metric(registry, HistogramVec::new(opts, names));
         Self { family, labels, histograms: std::array::from_fn(|_| Default::default()) }
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use pintle_v2store::Stats;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
-use crate::observability::metrics::register;
+use crate::observability::metrics::register_metric;
 
 /// The metrics of the v2 API. All but the first follow [`Stats`].
 #[derive(Debug)]
@@ -24,10 +24,11 @@ pub(crate) struct V2Metrics {
 
 impl V2Metrics {
     pub(crate) fn new(registry: &Registry) -> Self {
-        let counter = |name, help| register(registry, IntCounter::new(name, help));
-        let counters =
-            |name, help| register(registry, IntCounterVec::new(Opts::new(name, help), &["action"]));
-        let gauge = |name, help| register(registry, IntGauge::new(name, help));
+        let counter = |name, help| register_metric(registry, IntCounter::new(name, help));
+        let counters = |name, help| {
+            register_metric(registry, IntCounterVec::new(Opts::new(name, help), &["action"]))
+        };
+        let gauge = |name, help| register_metric(registry, IntGauge::new(name, help));
         Self {
             watch_requests: counter(
                 "etcd_debugging_store_watch_requests_total",
