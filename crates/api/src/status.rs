@@ -3,12 +3,12 @@
 //! Clients of etcd recognize errors by text and code, so both must be etcd's.
 
 use std::borrow::Cow;
-use std::fmt;
 
 pub use pintle_proto::Code;
 
 /// The error of a call, as the client gets it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("rpc error: code = {} desc = {message}", .code.name())]
 pub struct Status {
     /// The gRPC code.
     pub code: Code,
@@ -22,11 +22,3 @@ impl Status {
         Self { code, message: message.into() }
     }
 }
-
-impl fmt::Display for Status {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "rpc error: code = {} desc = {}", self.code.name(), self.message)
-    }
-}
-
-impl std::error::Error for Status {}
