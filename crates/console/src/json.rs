@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use pintle_print::Printable;
-use pintle_proto::json::{Alphabet, decode_base64, encode_base64};
+pub(crate) use pintle_proto::json::base64_text as base64;
+use pintle_proto::json::{Alphabet, decode_base64};
 use serde::Deserialize;
 
 /// Bytes, in base64.
@@ -32,12 +33,6 @@ impl TryFrom<String> for Revision {
         let number = text.parse().ok().filter(|number| (0..i64::MAX).contains(number));
         number.map(Self).ok_or_else(|| format!("{text:?} is not a revision"))
     }
-}
-
-pub(crate) fn base64(bytes: &[u8]) -> String {
-    let mut text = Vec::new();
-    encode_base64(bytes, &mut text);
-    String::from_utf8(text).expect("base64 is ASCII")
 }
 
 /// Returns the id of a lease as etcdctl prints it; `None` for no lease.

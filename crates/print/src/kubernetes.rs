@@ -38,7 +38,7 @@ pub(crate) fn value_yaml(value: &[u8]) -> String {
     let other = || match str::from_utf8(value) {
         Ok("") => None,
         Ok(text) => yaml(&text.into()),
-        Err(_) => Some(format!("!!binary {}\n", message::base64(value))),
+        Err(_) => Some(format!("!!binary {}\n", pintle_proto::json::base64_text(value))),
     };
     to_yaml(value).or_else(other).unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use pintle_proto::etcdserverpb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseTimeToLiveResponse, ResponseHeader,
 };
-use pintle_proto::json::write_base64;
+use pintle_proto::json::base64_text;
 
 use crate::json::Object;
 use crate::text::{field, header_fields, quote};
@@ -155,7 +155,7 @@ impl Printable for LeaseTimeToLive {
         let reply = &self.reply;
         let keys = match reply.keys.as_slice() {
             [] => "null".to_owned(),
-            keys => json::array(keys.iter().map(|key| base64(key))),
+            keys => json::array(keys.iter().map(|key| format!("\"{}\"", base64_text(key)))),
         };
         with_header(reply.header)
             .number("id", reply.id)
@@ -189,13 +189,6 @@ fn with_header(header: Option<ResponseHeader>) -> Object {
 
 fn encoded(header: Option<ResponseHeader>) -> Vec<u8> {
     header.unwrap_or_default().encode_to_vec()
-}
-
-/// Returns bytes as a JSON string in base64.
-fn base64(bytes: &[u8]) -> String {
-    let mut out = Vec::new();
-    write_base64(bytes, &mut out);
-    String::from_utf8(out).unwrap_or_default()
 }
 
 #[cfg(test)]

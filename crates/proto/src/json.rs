@@ -28,7 +28,7 @@ mod to_wire;
 mod token;
 
 pub use base64::encode as encode_base64;
-pub use base64::{Alphabet, decode as decode_base64};
+pub use base64::{Alphabet, base64_text, decode as decode_base64};
 pub use error::Error;
 pub use from_wire::{
     Escaping, MalformedMessage, WriteBytes, wire_to_json, wire_to_struct_json, write_base64,

@@ -20,7 +20,7 @@ use std::time::Duration;
 use bcrypt::Version;
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use pintle_proto::json::encode_base64;
+use pintle_proto::json::base64_text;
 use sha2::Sha256;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -77,9 +77,7 @@ impl Passwords {
         if password.len() > PASSWORD_LIMIT_BYTES {
             return Err(error::PASSWORD_TOO_LONG);
         }
-        let mut text = Vec::new();
-        encode_base64(self.hash_as_text(password).await?.as_bytes(), &mut text);
-        Ok(String::from_utf8(text).expect("base64 is ASCII"))
+        Ok(base64_text(self.hash_as_text(password).await?.as_bytes()))
     }
 
     /// Returns the hash of a new password, as the v2 API stores it. A longer password is cut.

@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, request};
 use hyper::body::Body as _;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use pintle_proto::json::encode_base64;
+use pintle_proto::json::base64_text;
 use sha1::{Digest as _, Sha1};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -90,9 +90,7 @@ fn is_key(key: &[u8]) -> bool {
 /// Returns `Sec-WebSocket-Accept` for a key.
 fn accept_value(key: &HeaderValue) -> HeaderValue {
     let hash = Sha1::new().chain_update(key.as_bytes()).chain_update(GUID).finalize();
-    let mut text = Vec::new();
-    encode_base64(&hash, &mut text);
-    HeaderValue::from_bytes(&text).expect("base64 is valid in a header")
+    HeaderValue::from_str(&base64_text(&hash)).expect("base64 is valid in a header")
 }
 
 fn bad_handshake(code: StatusCode) -> Response<HttpBody> {

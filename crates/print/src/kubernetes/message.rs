@@ -1,7 +1,7 @@
 //! Conversion of protobuf messages to JSON, as Kubernetes' API writes them.
 
 use jiff::Timestamp;
-use pintle_proto::json::encode_base64;
+use pintle_proto::json::base64_text;
 use serde_json::{Map, Value};
 
 use super::fields::{Field, Kind, Shape, fields_of};
@@ -125,7 +125,7 @@ fn decode_value(kind: Kind, encoded: Encoded<'_>, depth: usize) -> Option<Value>
         (Kind::Bool, Encoded::Number(number)) => (number != 0).into(),
         (Kind::Int, Encoded::Number(number)) => number.cast_signed().into(),
         (Kind::Text, Encoded::Bytes(text)) => text_of(text).into(),
-        (Kind::Bytes, Encoded::Bytes(bytes)) => base64(bytes).into(),
+        (Kind::Bytes, Encoded::Bytes(bytes)) => base64_text(bytes).into(),
         (Kind::Time | Kind::MicroTime, Encoded::Bytes([])) => Value::Null,
         (Kind::Time | Kind::MicroTime, Encoded::Bytes(wire)) => {
             let [seconds, nanos] = numbers(wire)?;
@@ -180,7 +180,7 @@ fn guess(encoded: Encoded<'_>) -> Value {
         Encoded::Number(number) => number.into(),
         Encoded::Bytes(bytes) => match str::from_utf8(bytes) {
             Ok(text) if !text.contains(|c: char| c.is_control() && c != '\n') => text.into(),
-            _ => base64(bytes).into(),
+            _ => base64_text(bytes).into(),
         },
     }
 }
@@ -196,13 +196,6 @@ fn is_empty(value: &Value) -> bool {
 
 fn text_of(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// Returns bytes in base64.
-pub(super) fn base64(bytes: &[u8]) -> String {
-    let mut out = Vec::new();
-    encode_base64(bytes, &mut out);
-    String::from_utf8(out).unwrap_or_default()
 }
 
 /// Calls a function with the number and value of each field of a message. Returns `None` if the

@@ -36,6 +36,13 @@ pub fn encode(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
+/// Returns bytes in base64, with the standard alphabet and padding.
+pub fn base64_text(bytes: &[u8]) -> String {
+    let mut text = Vec::new();
+    encode(bytes, &mut text);
+    String::from_utf8(text).expect("base64 is ASCII")
+}
+
 /// Decodes a text and appends the bytes to `out`. Line breaks are ignored. The error is the
 /// position of the first invalid character.
 pub fn decode(
