@@ -352,6 +352,18 @@ async fn a_watch_fails_when_the_server_stops_answering_pings() {
 }
 
 #[tokio::test]
+async fn a_watch_that_is_not_confirmed_fails_after_the_time_of_a_call() {
+    let (listener, address) = bind().await;
+    let server = serve(listener, |_, _, _| TestResponse { messages: Vec::new(), status: None });
+    let options = Options { request_timeout: Duration::from_millis(200), ..options(&[address]) };
+    let client = ClusterClient::pick_first(options).expect("the endpoints are valid");
+    let mut watcher = Watcher::of_prefix(client, "k".to_owned(), 1);
+    let error = watcher.next_events().await.expect_err("the server is silent");
+    assert!(error.to_string().contains("deadline exceeded"), "{error}");
+    server.abort();
+}
+
+#[tokio::test]
 async fn rejects_invalid_grpc_messages() {
     for bytes in [&b"\x01\0\0\0\x01x"[..], b"\0\0\0\0\x02\xff\xff", b""] {
         let (listener, address) = bind().await;
