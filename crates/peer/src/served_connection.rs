@@ -85,3 +85,38 @@ impl std::fmt::Debug for ServedConnection {
         f.debug_struct("ServedConnection").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_task_writes_what_a_full_socket_has_not_taken_from_another_thread() {
+        let (mut socket, mut other_end) = tokio::io::duplex(4);
+        let connection = Arc::new(ServedConnection::default());
+        let is_queued = Arc::new(AtomicBool::new(false));
+        let (own, flag) = (Arc::clone(&connection), Arc::clone(&is_queued));
+        // Like a stream whose waker the sender has taken, this wakes nobody.
+        let queued = std::future::poll_fn(move |_| match flag.load(Ordering::SeqCst) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        });
+        let serve = async move {
+            socket.write_u8(1).await.unwrap();
+            queued.await;
+            socket.write_all(b"a long message").await.unwrap();
+        };
+        tokio::spawn(async move { own.run(serve).await });
+        other_end.read_u8().await.unwrap();
+        is_queued.store(true, Ordering::SeqCst);
+        assert!(std::thread::spawn(move || connection.advance()).join().unwrap());
+        let mut received = String::new();
+        other_end.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "a long message");
+    }
+}
