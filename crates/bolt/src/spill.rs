@@ -153,7 +153,10 @@ fn first_page(
     if count <= MIN_ELEMENTS * 2 || count <= MAX_ELEMENTS && fits(lens.clone(), page_size) {
         return count;
     }
-    let limit = page_size * fill_percent / 100;
+    // The first two may need overflow pages. bbolt leaves the rest of those empty, which is half of
+    // the file if values have 2 kB.
+    let least_len = HEADER_LEN + lens.clone().take(MIN_ELEMENTS).sum::<usize>();
+    let limit = least_len.next_multiple_of(page_size) * fill_percent / 100;
     let mut len = HEADER_LEN;
     for (index, next) in lens.take(count - MIN_ELEMENTS).enumerate() {
         if index >= MIN_ELEMENTS && len + next > limit || index >= MAX_ELEMENTS {
@@ -174,4 +177,16 @@ fn fits(lens: impl Iterator<Item = usize>, page_size: usize) -> bool {
         room -= len;
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::first_page;
+
+    #[test]
+    fn an_overflow_page_is_filled_like_any_other() {
+        for (len, elements) in [(300, 12), (2000, 2), (2100, 3), (4000, 2), (20_000, 2)] {
+            assert_eq!(first_page(std::iter::repeat_n(len, 100), 100, 4096, 90), elements, "{len}");
+        }
+    }
 }
