@@ -590,7 +590,7 @@ impl Run {
 
 fn options(random: &mut Random) -> Options {
     let url = "http://localhost:2380";
-    Options {
+    let mut options = Options {
         bootstrap: Some(Bootstrap::with_new([("simulated", [url])], "simulation")),
         raft: RaftOptions {
             pre_vote: random.chance(1, 2),
@@ -610,5 +610,7 @@ fn options(random: &mut Random) -> Options {
         value_budget_bytes: [0, 500, 1 << 20][random.index(3)],
         page_cache_bytes: [64 << 10, 4 << 20][random.index(2)],
         ..Options::new("simulated", "/data")
-    }
+    };
+    options.storage.defers_commits = options.storage.batch_limit > 20;
+    options
 }

@@ -431,6 +431,31 @@ fn periodic_compaction_keeps_the_same_history_under_each_leader() {
 }
 
 #[test]
+fn a_trickle_of_puts_is_committed_late_and_a_compaction_promptly() {
+    let mut cluster = TestCluster::new(1);
+    cluster.kill(0);
+    cluster.members[0].options.storage.defers_commits = true;
+    cluster.members[0].options.raft.snapshot_count = 100_000;
+    cluster.start(0);
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    let trickle = |cluster: &mut TestCluster| {
+        for _ in 0..1000 / STEP.as_millis() {
+            cluster.put(0, "key");
+            cluster.step();
+        }
+        cluster.member(0).views().backend.commits()
+    };
+    assert_eq!(trickle(&mut cluster), trickle(&mut cluster));
+    let revision = cluster.revisions()[0];
+    let compaction = pintle_proto::etcdserverpb::CompactionRequest { revision, physical: false };
+    cluster
+        .member(0)
+        .propose(InternalRaftRequest { compaction: Some(compaction), ..Default::default() });
+    trickle(&mut cluster);
+    assert!(!cluster.member(0).views().backend.pending().frees_space);
+}
+
+#[test]
 fn a_member_that_is_far_behind_gets_a_snapshot_and_its_watchers_miss_no_event() {
     let mut cluster = TestCluster::new(3);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
