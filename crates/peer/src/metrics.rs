@@ -18,6 +18,14 @@ macro_rules! metrics {
                 $(registry.register(Box::new(metrics.$field.clone()))?;)*
                 Ok(metrics)
             }
+
+            /// Deletes the series about a removed member. Each replacement would add some for good.
+            pub(crate) fn forget(&self, local: &str, remote: &str) {
+                for labels in [&[remote][..], &[local, remote]] {
+                    // This fails for each metric that has no such series.
+                    $(_ = self.$field.remove_label_values(labels);)*
+                }
+            }
         }
     };
 }

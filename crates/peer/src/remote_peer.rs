@@ -277,4 +277,8 @@ impl RemotePeer {
         let labels = [self.local_id_text.as_str(), self.id_text.as_str()];
         self.metrics.active_peers.with_label_values(&labels).set(0);
     }
+
+    pub(crate) fn forget_metrics(&self) {
+        self.metrics.forget(&self.local_id_text, &self.id_text);
+    }
 }

@@ -305,6 +305,7 @@ impl PeerTransport for Transport {
                 shared.runtime.spawn(async move {
                     tokio::time::sleep(DISCONNECT_DELAY).await;
                     peer.stop();
+                    peer.forget_metrics();
                 });
             }
             is_member

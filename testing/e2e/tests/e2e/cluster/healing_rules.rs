@@ -52,6 +52,18 @@ fn a_removed_member_returns_with_the_command_in_its_log() {
 }
 
 #[test]
+fn the_metrics_about_a_removed_member_end() {
+    let mut cluster = start("forgotten", 3, &[AT_ONCE]);
+    let label = format!("=\"{:x}\"", cluster.id(2).unwrap());
+    let has_series =
+        |cluster: &Cluster| cluster.member(0).get("/metrics").unwrap().1.contains(&label);
+    assert!(has_series(&cluster));
+    cluster.remove(2).unwrap();
+    pintle_e2e::wait_until(crate::timing::TIMEOUT, || (!has_series(&cluster)).then_some(()))
+        .unwrap();
+}
+
+#[test]
 fn wiped_founders_join_the_later_members_that_call_them() {
     let mut cluster = start("reinstalled", 2, &[AT_ONCE, "--max-learners=3"]);
     let url = cluster.peer_url(0).to_owned();
