@@ -1,0 +1,135 @@
+package main
+
+// The checks that alerts, diagnose and the logs are silent while nothing is wrong.
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// The time after a member's return for which warnings may go on. Another member takes over the
+// uploads within it.
+const settlingTime = 25 * time.Second
+
+// These alerts look back, and rightly report what the operator has done.
+var alertsOfTheOperator = []string{"EtcdMemberRestarts", "EtcdMemberReplaced", "EtcdManyLeaderChanges"}
+
+type period struct{ start, end time.Time }
+
+var disturbances struct {
+	sync.Mutex
+	periods []*period
+}
+
+// disturb runs an action during which warnings and failed calls are right.
+func disturb(what string, action func()) {
+	log.Print(what)
+	disturbances.Lock()
+	own := &period{start: time.Now()}
+	disturbances.periods = append(disturbances.periods, own)
+	disturbances.Unlock()
+	action()
+	time.Sleep(settlingTime)
+	disturbances.Lock()
+	defer disturbances.Unlock()
+	own.end = time.Now()
+}
+
+func wasCalm(from, until time.Time) bool {
+	disturbances.Lock()
+	defer disturbances.Unlock()
+	return !slices.ContainsFunc(disturbances.periods, func(p *period) bool {
+		return p.start.Before(until) && (p.end.IsZero() || p.end.After(from))
+	})
+}
+
+func startPrometheus() {
+	config := fmt.Sprintf(`global: {scrape_interval: 5s, evaluation_interval: 5s}
+rule_files: [%q]
+scrape_configs:
+  - job_name: pintle
+    static_configs:
+`, *alertsFile)
+	for _, member := range members {
+		config += fmt.Sprintf("      - targets: [%q]\n", member.address+":2381")
+	}
+	check(os.WriteFile("prometheus.yml", []byte(config), 0o600))
+	spawn("prometheus", "prometheus", "--config.file=prometheus.yml",
+		"--storage.tsdb.path=prometheus", "--web.listen-address=127.0.0.1:9090")
+	awaitURL("http://127.0.0.1:9090/-/ready")
+}
+
+func firingAlerts() (names []string) {
+	var reply struct {
+		Data struct {
+			Alerts []struct {
+				State  string
+				Labels map[string]string
+			}
+		}
+	}
+	check(json.Unmarshal([]byte(must(get("http://127.0.0.1:9090/api/v1/alerts"))), &reply))
+	for _, alert := range reply.Data.Alerts {
+		if alert.State == "firing" {
+			names = append(names, alert.Labels["alertname"])
+		}
+	}
+	return names
+}
+
+func watchForWarnings(ctx context.Context) {
+	fired := map[string]bool{}
+	for pause(ctx, 10*time.Second) {
+		for _, name := range firingAlerts() {
+			if !fired[name] && !slices.Contains(alertsOfTheOperator, name) {
+				fail("the alert %s fires", name)
+			}
+			fired[name] = true
+		}
+		begun := time.Now()
+		output, err := run("diagnose")
+		if (err != nil || strings.Contains(output, "warning: ")) && wasCalm(begun, time.Now()) {
+			fail("diagnose:\n%s", output)
+		}
+	}
+	if !fired["EtcdMemberReplaced"] {
+		fail("no alert has reported a replacement, so the silence of the others proves nothing")
+	}
+}
+
+// checkLogs reports each kind of warning once, and checks that the periodic work has happened.
+func checkLogs() {
+	counts, warnings := map[string]int{}, map[string][]string{}
+	for _, member := range members {
+		for line := range strings.Lines(string(must(os.ReadFile(member.name + ".log")))) {
+			var entry struct {
+				Level, Msg string
+				Ts         time.Time
+			}
+			err := json.Unmarshal([]byte(line), &entry)
+			counts[entry.Msg]++
+			if err != nil || (entry.Level != "info" && wasCalm(entry.Ts, entry.Ts)) {
+				warnings[entry.Msg] = append(warnings[entry.Msg], member.name+": "+line)
+			}
+		}
+	}
+	for _, lines := range warnings {
+		fail("%d warnings like this one of %s", len(lines), lines[0])
+	}
+	for _, work := range []string{
+		"finished scheduled compaction", "saved snapshot to disk", "uploaded a full backup",
+		"pruned the backup", "rehearsed a restore",
+	} {
+		log.Printf("%d times: %s", counts[work], work)
+		if counts[work] == 0 {
+			fail("no member has logged %q", work)
+		}
+	}
+}
