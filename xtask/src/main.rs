@@ -1,4 +1,4 @@
-//! Development tasks: `test`, `ci`, `tidy`, `codegen`, `kubernetes`, `dist`.
+//! Development tasks: `test`, `ci`, `qualify`, `tidy`, `codegen`, `kubernetes`, `dist`.
 
 mod ci;
 mod codegen;
@@ -6,6 +6,7 @@ mod command;
 mod dist;
 mod kubernetes;
 mod outcome;
+mod qualify;
 mod test;
 mod tidy;
 
@@ -27,6 +28,8 @@ usage: cargo xtask <task>
   ci [--require-all] [STEP...]
                       run all tests and lints, or only these steps; with --require-all, fail
                       instead of skipping if a program or privilege is missing
+  qualify [CHECK...]  run the long checks that this commit has not passed yet, or only these, and
+                      write a report to target/qualify
   tidy                check the layers of crates, the length of functions and files, line widths,
                       and links to documents
   codegen [--check]   generate crates/proto/src/generated from crates/proto/proto,
@@ -61,7 +64,7 @@ fn run() -> anyhow::Result<()> {
         let is = |name| task.as_deref() == Some(name);
         match arg {
             Arg::Value(name) if task.is_none() => task = Some(name.string()?),
-            Arg::Value(value) if is("test") || is("ci") || is("kubernetes") => {
+            Arg::Value(value) if is("test") || is("ci") || is("qualify") || is("kubernetes") => {
                 values.push(value.string()?)
             }
             Arg::Value(name) if is("dist") && dist.part.is_none() => {
@@ -88,6 +91,7 @@ fn run() -> anyhow::Result<()> {
             test::run(&root, &test::Options { ignored, filters: values, prerequisites })
         }
         Some("ci") => ci::run(&root, &values, prerequisites),
+        Some("qualify") => qualify::run(&root, &values),
         Some("tidy") => tidy::run(&root),
         Some("codegen") => codegen::run(&root, check),
         Some("dist") => dist::run(&root, dist),
