@@ -284,13 +284,6 @@ impl<'a> Membership<'a> {
         Ok(())
     }
 
-    /// Returns whether this member votes, and the other connected voters are no quorum.
-    pub fn is_needed_for_quorum(self) -> bool {
-        let voters: Vec<_> = self.list().into_iter().filter(|member| !member.is_learner).collect();
-        let is_voter = voters.iter().any(|voter| voter.id == self.context.member_id);
-        is_voter && self.connected_voters() <= crate::quorum::quorum(voters.len())
-    }
-
     /// Returns the number of voters that have been connected for [`MIN_CONNECTED_TIME`], including
     /// this member.
     fn connected_voters(self) -> usize {

@@ -214,6 +214,15 @@ impl<'a> Status<'a> {
         self.context.member_status.cut_off.is_set() && rejections > voters.len() / 2
     }
 
+    /// Returns whether `--strict-membership` keeps this member unready for its peer URLs.
+    pub fn has_wrong_peer_urls(self) -> bool {
+        self.context.member_status.wrong_peer_urls.is_set()
+    }
+
+    pub fn set_wrong_peer_urls(self, are_wrong: bool) {
+        self.context.member_status.wrong_peer_urls.set(are_wrong);
+    }
+
     /// Records that this learner has its final role.
     pub fn stay_learner(self) {
         self.context.member_status.stays_learner.set(true);

@@ -24,8 +24,6 @@ use crate::{Error, StopReason, audit_log, bootstrap, certificates, metrics, span
 /// Longest time for calls in progress to finish when the member stops, in addition to two election
 /// timeouts.
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// The time in which the other members connect to one that has started.
-const SECONDS_TO_BE_REACHED: u32 = 10;
 /// Longest time to send finished responses after the member has failed or was dropped.
 const RESPONSE_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -257,7 +255,6 @@ async fn serve(
         tokio::select! {
             biased;
             Err(fatal) = healing => Err(Error::from_fatal(&fatal)),
-            Err(error) = check_peer_urls(config, running.node()) => Err(error),
             never = warn_of_founder_options(config, running) => match never {},
             () = running.watch() => Ok(End::Stop(StopReason::Requested)),
         }
@@ -268,6 +265,7 @@ async fn serve(
         _ = stop.changed() => Ok(End::Stop(StopReason::Requested)),
         // Before `ready`, so that the rules apply to the first client.
         Some(never) = quotas => match never {},
+        never = check_peer_urls(config, running.node()) => match never {},
         end = ready => end,
         () = running.watch_disk() => Ok(End::Stop(StopReason::Requested)),
     }
@@ -285,37 +283,24 @@ async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
     running.publish().await.map_err(as_kind(Error::Bootstrap))
 }
 
-/// With `--strict-membership`, fails if the member list has none of the advertised URLs, and no
-/// other member reaches this one at the listed ones. The member serves during the check. It goes on
-/// if the others need it for a quorum, since nobody could correct the list without it.
-async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error> {
-    if !config.healing.rejoin.strict_membership {
-        return Ok(());
-    }
+/// With `--strict-membership`, fails `/readyz` until the member list has an advertised URL, or
+/// another member reaches this one. That stops a rolling update, and costs the cluster no vote.
+async fn check_peer_urls(config: &MemberConfig, node: &Node) -> std::convert::Infallible {
     let advertised: Vec<_> = config.advertise.peer.iter().map(ToString::to_string).collect();
-    let differing_entry = || {
-        let own = node.membership().list().into_iter().find(|it| it.id == node.member_id());
-        let is_reached = !node.membership().callers().is_empty();
-        own.filter(|own| !is_reached && !pintle_net::have_common_url(&own.peer_urls, &advertised))
+    let are_wrong = || {
+        let members = node.membership().list();
+        let has_other_voters = members.iter().any(|it| !it.is_learner && it.id != node.member_id());
+        let own = members.iter().find(|member| member.id == node.member_id());
+        let differ =
+            own.is_some_and(|own| !pintle_net::have_common_url(&own.peer_urls, &advertised));
+        differ && has_other_voters && node.membership().callers().is_empty()
     };
-    let mut seconds_with_quorum = 0;
-    while differing_entry().is_some() && seconds_with_quorum < SECONDS_TO_BE_REACHED {
-        seconds_with_quorum += u32::from(node.read_barrier().await.is_ok());
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    while config.healing.rejoin.strict_membership && are_wrong() {
+        node.status().set_wrong_peer_urls(true);
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    let Some(own) = differing_entry() else { return Ok(()) };
-    if node.membership().is_needed_for_quorum() {
-        let remedy = format!("correct its peer URLs with `pintle member update {:x}`", own.id);
-        tracing::warn!(remedy, "this member goes on, because the quorum needs it");
-        return Ok(());
-    }
-    Err(Error::Bootstrap(format!(
-        "the cluster knows this member by another peer URL than {}: start it with {}, or change that \
-         with `pintle member update {:x}`",
-        advertised.join(","),
-        own.peer_urls.join(","),
-        own.id
-    )))
+    node.status().set_wrong_peer_urls(false);
+    std::future::pending().await
 }
 
 /// Warns once there are other members, if this one would form a cluster of its own after a loss of

@@ -15,6 +15,8 @@ use crate::metrics::{register_counter, register_counters, register_metric};
 use crate::status::Status;
 
 const DISK_STALLED: &str = "the disk is stalled";
+const WRONG_PEER_URLS: &str = "[-]peer_urls failed: the cluster knows this member by another peer \
+    URL: start it with that one, or change it with `pintle member update`\n";
 
 /// The metrics of health checks.
 pub(super) struct HealthMetrics {
@@ -251,6 +253,10 @@ impl Probe {
                 Ok(()) => writeln!(lines, "[+]{} ok", check.name()),
                 Err(reason) => writeln!(lines, "[-]{} failed: {reason}", check.name()),
             };
+        }
+        if self.root && self.kind == "readyz" && node.status().has_wrong_peer_urls() {
+            failed = true;
+            lines += WRONG_PEER_URLS;
         }
         if !excluded.is_empty() {
             tracing::warn!(excluded = excluded.join(","), "some health checks cannot be excluded");

@@ -551,7 +551,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "strict-membership",
         BOOL,
         "false",
-        "Exit if the peer URLs differ or, with --rejoin-if-removed, the cluster does.",
+        "Fail /readyz if the peer URLs differ; with --rejoin-if-removed, exit if the cluster does.",
     ),
     extension("join-user", TEXT, "", "User with the role root, to join a cluster with auth."),
     extension("join-password-file", PATH, "", "File with the password of --join-user."),

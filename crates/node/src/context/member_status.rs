@@ -43,6 +43,8 @@ pub(crate) struct MemberStatus {
     pub(crate) log_lost: Flag,
     /// This member has lost contact with the others, and has not caught up since.
     pub(crate) catches_up: Flag,
+    /// This strict member has other peer URLs than the member list, and nobody reaches it.
+    pub(crate) wrong_peer_urls: Flag,
     /// This member is a learner.
     pub(crate) learner: Flag,
     /// This learner is about to ask for its promotion.

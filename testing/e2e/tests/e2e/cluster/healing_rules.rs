@@ -3,7 +3,7 @@
 use std::fs;
 
 use pintle_e2e::{Cluster, Server};
-use pintle_proto::etcdserverpb::MemberAddRequest;
+use pintle_proto::etcdserverpb::{MemberAddRequest, MemberUpdateRequest};
 
 use super::healing::{AT_ONCE, assert_exits, assert_whole, put, start, wait_for_log};
 
@@ -53,7 +53,7 @@ fn a_removed_member_returns_with_the_command_in_its_log() {
 
 #[test]
 fn the_metrics_about_a_removed_member_end() {
-    let mut cluster = start("forgotten", 3, &[AT_ONCE]);
+    let cluster = start("forgotten", 3, &[AT_ONCE]);
     let label = format!("=\"{:x}\"", cluster.id(2).unwrap());
     let has_series =
         |cluster: &Cluster| cluster.member(0).get("/metrics").unwrap().1.contains(&label);
@@ -204,32 +204,39 @@ fn a_member_is_not_added_at_an_advertised_url_that_leads_to_a_copy() {
 }
 
 #[test]
-fn a_strict_member_with_another_peer_url_exits_only_if_the_listed_one_does_not_reach_it() {
+fn a_strict_member_with_another_peer_url_is_unready_if_nobody_reaches_it_but_still_votes() {
     let mut cluster = start("strict", 3, &["--strict-membership"]);
+    let id = cluster.id(2).unwrap();
     let url = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
     cluster.check_equal_hashes().unwrap();
     cluster.stop(2).unwrap();
     cluster.add_flag(2, &format!("--initial-advertise-peer-urls={url}"));
     cluster.restart(2).unwrap();
+    wait_for_readiness(&cluster, 2, 200);
     cluster.stop(2).unwrap();
     cluster.add_flag(2, &format!("--listen-peer-urls={url}"));
     cluster.restart_without_waiting(2).unwrap();
-    assert_exits(&mut cluster, 2, "knows this member by another peer URL");
+    cluster.kill(1).unwrap();
+    put(&cluster, "with its vote", vec![]);
+    assert!(wait_for_readiness(&cluster, 2, 503).contains("by another peer URL"));
+    let update = MemberUpdateRequest { id, peer_urls: vec![url] };
+    cluster.call_until_ok(0, &update).unwrap();
+    wait_for_readiness(&cluster, 2, 200);
+}
+
+/// Waits until `/readyz` has this status, and returns its text.
+fn wait_for_readiness(cluster: &Cluster, at: usize, status: u16) -> String {
+    let reply = || cluster.member(at).get("/readyz").ok().filter(|reply| reply.0 == status);
+    pintle_e2e::wait_until(crate::timing::TIMEOUT, reply).unwrap().1
 }
 
 #[test]
-fn a_voter_that_the_quorum_needs_serves_with_another_peer_url() {
-    for voters in [1, 2] {
-        let servers = vec![Server::pintle(); voters];
-        let mut cluster =
-            Cluster::start("strict-needed", &Vec::from_iter(&servers), &["--strict-membership"])
-                .unwrap();
-        cluster.stop(0).unwrap();
-        let url = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
-        cluster.add_flag(0, &format!("--initial-advertise-peer-urls={url}"));
-        cluster.add_flag(0, &format!("--listen-peer-urls={url}"));
-        cluster.restart(0).unwrap();
-        wait_for_log(&cluster, 0, "because the quorum needs it");
-        cluster.check_equal_hashes().unwrap();
-    }
+fn the_only_voter_is_ready_with_another_peer_url() {
+    let mut cluster =
+        Cluster::start("strict-sole", &[&Server::pintle()], &["--strict-membership"]).unwrap();
+    cluster.stop(0).unwrap();
+    let url = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
+    cluster.add_flag(0, &format!("--initial-advertise-peer-urls={url}"));
+    cluster.restart(0).unwrap();
+    wait_for_readiness(&cluster, 0, 200);
 }
