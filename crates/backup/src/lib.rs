@@ -72,7 +72,7 @@ pub use names::{BaseName, InvalidLabel, Position, RunId, SegmentName, UnixMillis
 pub use newest::NewestPoint;
 pub use owner::{Candidate, Ownership, find_owner};
 pub use plan::{Plan, Point};
-pub use prune::{Retention, find_expired, find_objects_of_run};
+pub use prune::{Retention, find_expired, find_objects_of_run, may_have_last_copy};
 pub use replay::{DbFile, Progress, Replay};
 pub use restore::Restore;
 pub use routes::{Route, Routes};

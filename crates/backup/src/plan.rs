@@ -72,7 +72,7 @@ impl Route {
     }
 
     /// Returns a key that is highest for the route that gets furthest, with the shortest replay.
-    fn rank(&self) -> (u64, u64, UnixMillis) {
+    pub(crate) fn rank(&self) -> (u64, u64, UnixMillis) {
         (self.end.index, self.base.position.index, self.end.time)
     }
 
@@ -186,18 +186,6 @@ impl Routes<'_> {
     pub fn highest_revision(&self, except_cluster: Option<u64>) -> i64 {
         let runs = self.catalog.runs.iter().filter(|run| Some(run.id.cluster_id) != except_cluster);
         runs.filter_map(Run::end).map(|end| end.revision).max().unwrap_or(0)
-    }
-
-    /// Returns whether a run has a part of the newest point of its history. That may be the last
-    /// copy even if the history has a successor, which may have no base yet, or older data.
-    pub fn has_newest_point(&self, run: RunId) -> bool {
-        let history = self.run(run).history;
-        let newest = self
-            .all
-            .iter()
-            .filter(|route| route.history == history)
-            .max_by_key(|route| route.rank());
-        newest.is_some_and(|route| route.has_run(run))
     }
 
     /// `owner` is `None` if the user has chosen a run.

@@ -9,8 +9,10 @@ mod age;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::comparison::find_conflict;
 use crate::manifest::Manifest;
-use crate::store::read_each;
+use crate::segment;
+use crate::store::{object_bytes, read_each};
 use crate::{BaseName, Error, HistoryId, Route, Routes, Run, RunId, SegmentName, Store};
 use age::Cutoff;
 
@@ -43,7 +45,7 @@ impl Deletions {
     fn add_log(&mut self, store: &Store, run: &Run, count: usize) -> Result<(), Error> {
         let (open, closed): (Vec<&SegmentName>, _) =
             run.segments[..count].iter().partition(|segment| segment.window.is_some());
-        // From its end, so that an interrupted prune leaves no hole.
+        // From its end, so that an interrupted prune leaves no hole in a directory.
         self.parts_and_windows.extend(open.iter().rev().map(ToString::to_string));
         for segment in closed {
             if run.member.is_some() {
@@ -174,6 +176,27 @@ fn read_parts(store: &Store, base: &BaseName) -> Result<(), Error> {
     let manifest = Manifest::read(store, base)?;
     let names: Vec<_> = (0..manifest.parts()).map(|number| base.part(number)).collect();
     read_each(&names, manifest.part_bytes, |name| store.read(name).map(drop), |_, ()| Ok(()))
+}
+
+/// Returns whether a run may have the last copy of its history's newest data. It has, unless other
+/// runs get as far and can be read whole. A successor does not count, as it may have older data.
+pub fn may_have_last_copy(routes: &Routes<'_>, run: &Run) -> Result<bool, Error> {
+    let Some(end) = run.end() else { return Ok(false) };
+    let own = routes.all.iter().filter(|route| route.history == run.history);
+    let Some(newest) = own.max_by_key(|route| route.rank()) else { return Ok(true) };
+    let (store, catalog) = (routes.store, routes.catalog);
+    let is_needed = newest.has_run(run.id) || newest.end.index < end.index;
+    if is_needed || find_conflict(store, catalog, run.history)?.is_some() {
+        return Ok(true);
+    }
+    let read_log = |()| {
+        let read = |name: &SegmentName| segment::read(store, name).map(drop);
+        read_each(&newest.segments, object_bytes(), read, |_, ()| Ok(()))
+    };
+    match read_parts(store, &newest.base).and_then(read_log) {
+        Err(error) if error.unreadable_object().is_some() => Ok(true),
+        read => read.map(|()| false),
+    }
 }
 
 /// Returns the names of all objects of a run, in groups as [`find_expired`] does.

@@ -397,6 +397,25 @@ fn the_newest_run_of_a_cluster_stays_protected_when_it_has_a_successor() {
     let mut place = Place::new();
     place.start(1, 1).work(3);
     place.start_restored(2, 1);
+    assert!(is_protected(&place, 0));
+}
+
+fn is_protected(place: &Place, run: usize) -> bool {
     let catalog = place.catalog();
-    assert!(Routes::find(&place.store, &catalog).unwrap().has_newest_point(catalog.runs[0].id));
+    may_have_last_copy(&Routes::find(&place.store, &catalog).unwrap(), &catalog.runs[run]).unwrap()
+}
+
+#[test]
+fn an_older_run_is_protected_if_the_newer_one_cannot_be_read() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    cluster.write_each_second(3);
+    place.restart(&mut cluster, 1);
+    cluster.write_each_second(3);
+    assert!(!is_protected(&place, 0) && is_protected(&place, 1));
+    let base = place.catalog().runs[1].bases[0];
+    for object in [base.part(0), base.to_string()] {
+        place.lose(&object);
+        assert!(is_protected(&place, 0) && is_protected(&place, 1));
+    }
 }

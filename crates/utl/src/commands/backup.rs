@@ -227,10 +227,15 @@ fn prune(context: &mut Context<'_>) -> Result<(), Failure> {
         }
         run => {
             let run = catalog.find_run(run).map_err(Failure::failed)?;
-            if routes.has_newest_point(run.id) && !flags.bool("force") {
+            if !flags.bool("force")
+                && pintle_backup::may_have_last_copy(&routes, run).map_err(Failure::failed)?
+            {
                 let (text, remedy) = (
-                    format!("the run {} has the newest backup of its cluster", run.id),
-                    "add --force to delete it nevertheless",
+                    format!(
+                        "the run {} may have the newest readable backup of its cluster",
+                        run.id
+                    ),
+                    "run `pintle backup verify` with the same key file, or add --force to delete it",
                 );
                 if !is_dry_run {
                     return Err(Failure::failed(format!("{text}: {remedy}")));
