@@ -35,8 +35,9 @@ pub(crate) enum Item {
     Flags,
     /// The next key has no value in the output of etcdctl: it is empty, or was not asked for.
     NoValue,
-    /// The next key takes the place of an earlier one with its name, as in `consul kv import`.
-    MayRepeat,
+    /// The next key takes the place of an earlier one with its name, as in `consul kv import`,
+    /// if that has the same partition and namespace.
+    MayRepeat([Option<serde_json::Value>; 2]),
     End,
 }
 

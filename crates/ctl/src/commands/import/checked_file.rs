@@ -53,7 +53,7 @@ pub(super) struct CheckedFile {
     /// Each put follows its length.
     puts: BufReader<File>,
     pub(super) keys: u64,
-    /// If the format lets keys repeat: how often each one is still to come.
+    /// The number of times that each repeated key is still to come.
     occurrences: HashMap<Bytes, u64>,
     repeated: u64,
     unselected: u64,
@@ -87,13 +87,13 @@ impl CheckedFile {
         let (mut exported, mut hashes) = (Bytes::new(), Vec::new());
         let (mut unselected, mut with_lease, mut with_flags) = (0, 0, 0);
         let (mut without_value, mut first_move) = (0, None);
-        let (mut may_repeat, mut occurrences) = (false, HashMap::new());
+        let (mut scope, mut scopes, mut occurrences) = (None, HashMap::new(), HashMap::new());
         key_file::read(input, |line, item| {
             match item {
                 Item::Header(prefix) => exported = prefix,
                 Item::Flags => with_flags += 1,
                 Item::NoValue => without_value += 1,
-                Item::MayRepeat => may_repeat = true,
+                Item::MayRepeat(own) => scope = Some(hasher.hash_one(own)),
                 Item::End => {}
                 Item::Key(put) => {
                     progress.add(1);
@@ -108,9 +108,10 @@ impl CheckedFile {
                         first_move = Some([put.key, key.clone()]);
                     }
                     with_lease += u64::from(put.lease != 0);
-                    match may_repeat {
-                        true => *occurrences.entry(key.clone()).or_default() += 1,
-                        false => hashes.push((hasher.hash_one(&key), line)),
+                    if scope.is_some_and(|own| scopes.insert(key.clone(), own) == Some(own)) {
+                        *occurrences.entry(key.clone()).or_insert(1) += 1;
+                    } else {
+                        hashes.push((hasher.hash_one(&key), line));
                     }
                     let encoded = PutRequest { key, ..put }.encode_to_vec();
                     let record = [&(encoded.len() as u64).to_be_bytes()[..], &encoded].concat();
@@ -122,7 +123,7 @@ impl CheckedFile {
         check_distinct(&mut hashes)?;
         puts.rewind().map_err(temporary_file_error)?;
         let puts = BufReader::new(puts.into_parts().0);
-        let keys = (hashes.len() + occurrences.len()) as u64;
+        let keys = hashes.len() as u64;
         let repeated: u64 = occurrences.values().map(|count| count - 1).sum();
         if keys == 0 && unselected > 0 {
             return Err(format!("none of its {unselected} keys begins with --prefix"));
@@ -209,5 +210,7 @@ mod tests {
         assert_eq!((file.keys, file.repeated), (1, 1));
         let batch = file.next_batch().unwrap().unwrap();
         assert_eq!(Vec::from_iter(batch.into_iter().map(|put| put.value)), ["2"]);
+        let text = r#"[{"key":"a","namespace":"prod"}, {"key":"a","namespace":"test"}]"#;
+        assert!(CheckedFile::check(text.as_bytes(), &all).err().unwrap().contains("is repeated"));
     }
 }
