@@ -94,7 +94,8 @@ impl<'a> Status<'a> {
     pub fn free_quota_bytes(self) -> Option<(u64, u64)> {
         let views = self.driver.views();
         let quota = views.quota().limit()?;
-        let pending = views.backend.uncommitted_bytes() as u64;
+        // Their pages may be only half full.
+        let pending = 2 * views.backend.uncommitted_bytes() as u64;
         Some((quota.saturating_sub(views.used_bytes() + pending), quota))
     }
 

@@ -13,6 +13,8 @@ use super::cost::Cost;
 use super::ledger::quoted;
 
 const TIMES_FREE_SPACE: u64 = 4;
+/// A commit copies the last leaf of the db file, which can have this many values of any size.
+const COPIED_VALUES: u64 = 4;
 
 /// Returns the space that is kept for others, also if many small prefixes fill the store together.
 fn reserve(quota: u64) -> u64 {
@@ -25,11 +27,13 @@ impl Quotas {
         &self,
         costs: &[Cost],
     ) -> Result<Option<String>, pintle_node::Error> {
-        for cost @ Cost { prefix, limits, .. } in costs {
+        for cost @ Cost { prefix, limits, added } in costs {
             let Some((free, quota)) = self.node.status().free_quota_bytes() else { break };
             let in_flight = self.ledger().account(prefix).in_flight.total_bytes();
-            let most =
-                free.saturating_sub(in_flight + reserve(quota)).saturating_mul(TIMES_FREE_SPACE);
+            let copied = COPIED_VALUES * added.bytes.max(added.history_bytes);
+            let most = free
+                .saturating_sub(in_flight + copied + reserve(quota))
+                .saturating_mul(TIMES_FREE_SPACE);
             if most >= quota || (limits.is_enforced && limits.history_bytes.is_some()) {
                 continue;
             }

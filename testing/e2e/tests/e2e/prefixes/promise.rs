@@ -96,6 +96,16 @@ fn many_small_prefixes_do_not_fill_the_store_together() {
 }
 
 #[test]
+fn a_writer_of_large_values_does_not_fill_a_small_store() {
+    for quota in [QUOTA, "--quota-backend-bytes=16000000"] {
+        let (member, _dir) = start("- { prefix: /*/, bytes: 1MB }", &[quota]);
+        let puts = std::iter::repeat_with(|| run(&member, "put /large/a", &"x".repeat(900_000)));
+        assert_fails(puts.take(30).find(|put| put.code != 0).unwrap(), "quota of prefix");
+        ok(&member, "put /quiet/a 1");
+    }
+}
+
+#[test]
 fn a_full_prefix_takes_writes_again_once_it_is_emptied() {
     let (member, _dir) = start("- { prefix: a/, bytes: 10kB, history-bytes: 20kB }", &[]);
     let put = |key| format!("put a/{key} {}", "x".repeat(4990));
