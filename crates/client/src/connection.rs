@@ -126,6 +126,15 @@ pub async fn connect(endpoint: &str, tls: &DialOptions) -> Result<Stream, Error>
     open_stream(&Endpoint::parse(endpoint)?, tls).await
 }
 
+/// Returns the certificate of an endpoint, whether it is valid or not.
+pub async fn presented_certificate(
+    endpoint: &str,
+    tls: &DialOptions,
+) -> Option<pintle_net::CertificateInfo> {
+    let url = Endpoint::parse(endpoint).ok()?.dial_url(tls.by_default);
+    tls.dialer().presented_certificate(&url).await
+}
+
 async fn open_stream(endpoint: &Endpoint, tls: &DialOptions) -> Result<Stream, Error> {
     let stream = tls.dialer().connect(&endpoint.dial_url(tls.by_default)).await;
     stream.map_err(|error| unreachable(endpoint, &error))

@@ -9,8 +9,6 @@ pub struct Connector {
     pub options: ChannelOptions,
     /// The TLS options for HTTP/1.1.
     pub http_tls: DialOptions,
-    /// The same, but any certificate of a server is accepted, so that it can be examined.
-    pub unverified_tls: DialOptions,
     /// The user to authenticate as.
     pub user: Option<User>,
     /// A token, which is used instead of a user.

@@ -44,7 +44,7 @@ mod watcher;
 pub use call::Call;
 pub use channel::{Channel, ChannelOptions, RetryPolicy};
 pub use cluster_client::{ClusterClient, Stream};
-pub use connection::{Metadata, connect};
+pub use connection::{Metadata, connect, presented_certificate};
 pub use connector::Connector;
 pub use endpoint::{endpoint_url, split_endpoints};
 pub use error::Error;

@@ -140,9 +140,9 @@ impl Context {
         self.settings().await?.connector()
     }
 
-    /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.
-    pub(crate) async fn http_tls(&mut self, verify: bool) -> Result<DialOptions, Error> {
-        self.settings().await?.http_tls(verify)
+    /// Returns the TLS options for HTTP/1.1.
+    pub(crate) async fn http_tls(&mut self) -> Result<DialOptions, Error> {
+        self.settings().await?.http_tls()
     }
 
     /// Returns the user to authenticate as.

@@ -96,8 +96,7 @@ impl Settings {
     pub(crate) fn connector(&self) -> Result<Connector, Error> {
         Ok(Connector {
             options: self.options.clone(),
-            http_tls: self.http_tls(true)?,
-            unverified_tls: self.http_tls(false)?,
+            http_tls: self.http_tls()?,
             user: self.user.clone(),
             token: self.token.clone(),
         })
@@ -108,11 +107,9 @@ impl Settings {
         self.user.as_ref()
     }
 
-    /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.
-    pub(crate) fn http_tls(&self, verify: bool) -> Result<DialOptions, Error> {
-        let mut info = self.tls_info.clone();
-        info.insecure_skip_verify |= !verify;
-        tls(&info, self.options.tls.by_default, &[])
+    /// Returns the TLS options for HTTP/1.1.
+    pub(crate) fn http_tls(&self) -> Result<DialOptions, Error> {
+        tls(&self.tls_info, self.options.tls.by_default, &[])
     }
 }
 

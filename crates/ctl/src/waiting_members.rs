@@ -32,7 +32,7 @@ pub(crate) fn ask(context: &mut Context) -> Vec<String> {
 
 async fn ask_all(context: &mut Context) -> Option<Vec<String>> {
     let settings = context.settings_in_use()?;
-    let tls = settings.http_tls(true).ok()?.for_one_of(&settings.endpoints);
+    let tls = settings.http_tls().ok()?.for_one_of(&settings.endpoints);
     let path = if context.is_pintle { HEALTH_PATH } else { "/version" };
     let mut questions = JoinSet::new();
     for endpoint in settings.endpoints.clone() {

@@ -116,8 +116,6 @@ impl EndpointState {
 #[derive(Debug, Clone)]
 struct Prober {
     tls: DialOptions,
-    /// Accepts any certificate, so that it can be examined.
-    unverified_tls: DialOptions,
     dial_timeout: Duration,
     command_timeout: Duration,
     clock: RealClock,
@@ -131,7 +129,6 @@ pub async fn examine(
 ) -> Result<Cluster, Error> {
     let prober = Prober {
         tls: connector.http_tls.clone(),
-        unverified_tls: connector.unverified_tls.clone(),
         dial_timeout: connector.options.dial_timeout,
         command_timeout,
         clock: RealClock::new(),
@@ -390,8 +387,8 @@ impl Prober {
 
     /// Returns the certificate of a server, whether it is valid or not.
     async fn certificate(&self, endpoint: &str) -> Option<CertificateInfo> {
-        let connecting = pintle_client::connect(endpoint, &self.unverified_tls);
-        timeout(self.dial_timeout, connecting).await.ok()?.ok()?.peer_certificate()
+        let connecting = pintle_client::presented_certificate(endpoint, &self.tls);
+        timeout(self.dial_timeout, connecting).await.ok()?
     }
 
     /// Returns the certificates that the members show each other, with their URLs.

@@ -30,7 +30,8 @@ pub use proxy::loggable_proxy_url;
 use proxy::{Protocol, Proxy};
 pub use race::connect_tcp;
 
-use crate::{ClientTls, Stream, Url};
+use crate::tls::presented_chain;
+use crate::{CertificateInfo, ClientTls, Stream, Url};
 
 /// Settings for outgoing connections. The default has neither TLS nor a proxy.
 #[derive(Debug, Clone, Default)]
@@ -52,7 +53,24 @@ impl Dialer {
     /// For plain HTTP/1.1, the other side may be a proxy that forwards requests. So pass each
     /// request to [`Dialer::address_request`].
     pub async fn connect(&self, url: &Url) -> io::Result<Stream> {
-        let stream = match (self.proxies.find(url), self.remote_address) {
+        let stream = self.connect_without_tls(url).await?;
+        match url.scheme().is_secure() {
+            true => self.secure(stream, url.hostname()).await,
+            false => Ok(stream),
+        }
+    }
+
+    /// Returns the certificate of the server at a secure URL, whether it is valid or not.
+    pub async fn presented_certificate(&self, url: &Url) -> Option<CertificateInfo> {
+        if !url.scheme().is_secure() {
+            return None;
+        }
+        let stream = self.connect_without_tls(url).await.ok()?;
+        CertificateInfo::parse(presented_chain(stream, url.hostname()).await?.first()?)
+    }
+
+    async fn connect_without_tls(&self, url: &Url) -> io::Result<Stream> {
+        Ok(match (self.proxies.find(url), self.remote_address) {
             (None, None) => connect_directly(self.local_address, url).await?,
             (None, Some(to)) => {
                 Stream::Tcp(connect_tcp(self.local_address, &to.to_string(), tcp_port(url)?).await?)
@@ -62,11 +80,7 @@ impl Dialer {
                 .connect_through(proxy, url)
                 .await
                 .map_err(|error| io::Error::other(format!("proxy {}: {error}", proxy.address())))?,
-        };
-        match url.scheme().is_secure() {
-            true => self.secure(stream, url.hostname()).await,
-            false => Ok(stream),
-        }
+        })
     }
 
     /// Completes an HTTP/1.1 request, which has only a path and a query, for a connection to this

@@ -20,7 +20,7 @@
 //!
 //! Files in reading order: `tls_info`, `reloading`, `x509`, `files`, `certificate_info`,
 //! `credentials`, `certificate_files`, `verifier`, `client_check`, `handshake_error`, `server`,
-//! `odd_server_name`, `handshake_limit`, `client`, `self_signed`, `problems`.
+//! `odd_server_name`, `handshake_limit`, `client`, `self_signed`, `presented`, `problems`.
 
 mod certificate_files;
 mod certificate_info;
@@ -31,6 +31,7 @@ mod files;
 mod handshake_error;
 mod handshake_limit;
 mod odd_server_name;
+mod presented;
 mod problems;
 mod reloading;
 mod self_signed;
@@ -46,6 +47,7 @@ pub use certificate_info::CertificateInfo;
 pub use client::ClientTls;
 pub use credentials::{OutdatedReason, Validity};
 pub(crate) use handshake_error::with_tls_error_text;
+pub(crate) use presented::presented_chain;
 pub use problems::{CertificateProblem, certificate_problems, presented_certificate_problems};
 pub use self_signed::{SelfSignedCertificate, self_signed_certificate};
 pub use server::{AcceptedStream, Endpoint, Security, ServerTls};

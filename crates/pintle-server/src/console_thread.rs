@@ -66,11 +66,11 @@ pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
         let TlsInfo { cert_file, key_file, client_cert_file, client_key_file, .. } = client.clone();
         identity = TlsInfo { cert_file, key_file, client_cert_file, client_key_file, ..identity };
     }
-    let tls = |verifies: bool, protocols| {
+    let tls = |protocols| {
         let info = TlsInfo {
             trusted_ca_file: trusted_ca_file.cloned().unwrap_or_default(),
             // No client can verify a generated certificate.
-            insecure_skip_verify: !verifies || (*client_auto && client.is_empty()),
+            insecure_skip_verify: *client_auto && client.is_empty(),
             files: config.tls.files().clone(),
             ..identity.clone()
         };
@@ -85,13 +85,12 @@ pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
         keepalive_time: std::time::Duration::ZERO,
         keepalive_timeout: DIAL_TIMEOUT,
         permit_without_stream: false,
-        tls: tls(true, &["h2"])?,
+        tls: tls(&["h2"])?,
         max_send_bytes: usize::MAX,
         max_receive_bytes: usize::MAX,
         problems: pintle_client::ConnectionProblems::default(),
     };
-    let (http_tls, unverified_tls) = (tls(true, &[])?, tls(false, &[])?);
-    Ok(Connector { options, http_tls, unverified_tls, user: None, token: None })
+    Ok(Connector { options, http_tls: tls(&[])?, user: None, token: None })
 }
 
 /// Logs where a browser finds the console.

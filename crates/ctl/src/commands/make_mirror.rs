@@ -171,7 +171,7 @@ async fn target_options(context: &mut Context) -> Result<Options, Error> {
 
 /// Returns a client for HTTP/1.1 requests to the source.
 async fn http_client(context: &mut Context, user: Option<User>) -> Result<HttpClient, Error> {
-    let options = HttpOptions { tls: context.http_tls(true).await?, user };
+    let options = HttpOptions { tls: context.http_tls().await?, user };
     let client = HttpClient::new(context.endpoints().await?, options);
     client.map_err(|error| Error::bad_connection(error.to_string()))
 }

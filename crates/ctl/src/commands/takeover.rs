@@ -146,7 +146,7 @@ fn cluster_version(cluster: &Cluster) -> Option<Finding> {
 
 /// Returns the root directory of the v2 API; `None` if the members do not serve it.
 async fn read_v2_root(context: &mut Context) -> Result<Option<V2Event>, Error> {
-    let options = HttpOptions { tls: context.http_tls(true).await?, ..HttpOptions::default() };
+    let options = HttpOptions { tls: context.http_tls().await?, ..HttpOptions::default() };
     let limit = context.flags().duration("command-timeout").to_std();
     let client = HttpClient::new(context.endpoints().await?, options);
     let client = client.map_err(|error| Error::failed(error.to_string()))?;

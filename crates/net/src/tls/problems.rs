@@ -3,18 +3,15 @@
 
 use std::ffi::OsStr;
 use std::path::Path;
-use std::sync::Arc;
 
-use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
-use tokio_rustls::TlsConnector;
 
 use super::client::server_name;
 use super::credentials::{load_optional, load_pair};
 use super::files::Authorities;
+use super::presented::presented_chain;
 use super::server::Endpoint;
 use super::tls_info::TlsInfo;
-use super::verifier::RecordCertificates;
 use super::x509::{Certificate, Chain, PemFile, Refusal, Usage};
 use crate::stream::Stream;
 use crate::url::{Scheme, Url};
@@ -88,21 +85,12 @@ pub fn certificate_problems(
 /// certificates. The result is empty if the server cannot be reached or presents none.
 pub async fn presented_certificate_problems(url: &Url) -> Vec<CertificateProblem> {
     let place: &OsStr = url.as_str().as_ref();
-    let name = match server_name(url.hostname()) {
-        Ok(name) => name,
-        Err(error) => return vec![CertificateProblem::new(place, error, true)],
-    };
+    if let Err(error) = server_name(url.hostname()) {
+        return vec![CertificateProblem::new(place, error, true)];
+    }
     let Ok(stream) = Stream::connect(url).await else { return Vec::new() };
-    let recorder = Arc::new(RecordCertificates::default());
-    let config = ClientConfig::builder_with_provider(TlsInfo::default().provider())
-        .with_safe_default_protocol_versions()
-        .expect("the provider supports the default versions")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::clone(&recorder) as _)
-        .with_no_client_auth();
-    // The recorder makes the handshake fail.
-    let _ = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    recorder.0.get().map(|certs| chain_problems(place, certs, None)).unwrap_or_default()
+    let chain = presented_chain(stream, url.hostname()).await;
+    chain.map(|chain| chain_problems(place, &chain, None)).unwrap_or_default()
 }
 
 /// Examines the certificates that one side presents, and verifies them if it is known with what.

@@ -107,6 +107,20 @@ fn init_refuses_wrong_input_whole_and_keeps_its_keys_private() {
 }
 
 #[test]
+fn diagnose_examines_a_peer_certificate_without_causing_a_warning() {
+    check(
+        r#"pintle init prod a=$HOST; pintle context use prod; pintle cert member prod b=other
+        cp prod/hosts/b/pki/peer.* prod/hosts/a/pki
+        sed "s|/etc/etcd|prod/hosts/a|; s|/var/lib/||" prod/hosts/a/etcd.conf.yml >config
+        echo 'log-level: debug' >>config
+        pintle --config-file config 2>log &
+        await refuses ':2380 is not valid for' pintle diagnose
+        await grep 'rejected connection' log
+        [[ $(<log) != *'on peer endpoint'* ]]"#,
+    );
+}
+
+#[test]
 fn grant_can_be_repeated_and_warns_of_what_it_does_not_limit() {
     check(
         r#"dev

@@ -77,7 +77,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 /// Returns the memory of the server at the first endpoint, in bytes. `when` is for the error text.
 async fn read_memory(context: &mut Context, when: &str) -> Result<f64, Error> {
     let endpoint = context.endpoints().await?.into_iter().take(1).collect();
-    let options = HttpOptions { tls: context.http_tls(true).await?, ..HttpOptions::default() };
+    let options = HttpOptions { tls: context.http_tls().await?, ..HttpOptions::default() };
     let reply = match HttpClient::new(endpoint, options) {
         Ok(client) => client.send(Method::GET, "/metrics", &[]).await,
         Err(error) => Err(error),

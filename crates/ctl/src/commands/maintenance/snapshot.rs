@@ -91,7 +91,7 @@ async fn save(context: &mut Context) -> Result<(), Error> {
 }
 
 async fn warn_of_v2_keys(context: &mut Context, endpoint: &str) -> Result<(), Error> {
-    let tls = context.http_tls(true).await?;
+    let tls = context.http_tls().await?;
     if !v2_keys::is_in_use(endpoint, tls, V2_TIME_LIMIT).await {
         return Ok(());
     }
