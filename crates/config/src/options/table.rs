@@ -551,7 +551,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "strict-membership",
         BOOL,
         "false",
-        "Fail /readyz if the peer URLs differ; with --rejoin-if-removed, exit if the cluster does.",
+        "Be unready with wrong peer URLs. With --rejoin-if-removed, exit for another cluster.",
     ),
     extension("join-user", TEXT, "", "User with the role root, to join a cluster with auth."),
     extension("join-password-file", PATH, "", "File with the password of --join-user."),

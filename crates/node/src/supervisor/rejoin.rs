@@ -87,14 +87,16 @@ const LISTENING_TIME: Duration = Duration::from_secs(2);
 /// The data of this member belongs to another cluster than the one that the others run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} has data of the cluster {own:x}, but the others run {other:x}. It may be the only right \
-     copy: stop them if they are wrong, or empty the directory to join them",
+    "{} has data of the cluster {own:x}, but {url} serves {other:x}. It may be the only right \
+     copy: stop that server if it is a drill or has the wrong data. To join it instead, move \
+     this directory away",
     .data_dir.display()
 )]
 pub struct OtherCluster {
     data_dir: PathBuf,
     own: u64,
     other: u64,
+    url: String,
 }
 
 /// The progress of a member towards its place in the cluster, with the files that record it.
@@ -271,10 +273,11 @@ impl Rejoin {
             self.own_id = Some(MemberId(id));
         }
         match answers::other_cluster(answers, cluster_id, peer_urls) {
-            Some(other) if self.options.rejoin.strict_membership => Err(OtherCluster {
+            Some((url, other)) if self.options.rejoin.strict_membership => Err(OtherCluster {
                 data_dir: self.options.data_dir.clone(),
                 own: cluster_id,
                 other,
+                url: url.to_owned(),
             }),
             _ => Ok(()),
         }

@@ -162,16 +162,22 @@ pub fn choose_cluster<'a>(
     }
 }
 
-/// Returns the id of another cluster that serves at the URLs of the others, and does not list this
-/// member. Both clusters would serve the same clients if this member started with its files.
+/// Returns a URL of the others at which another cluster serves without this member, and that
+/// cluster's id. Both clusters would serve the same clients if this member started with its files.
 ///
-/// If a member of the own cluster runs, the other one is the stranger.
-pub(super) fn other_cluster(answers: &[Answer], cluster_id: u64, urls: &[String]) -> Option<u64> {
-    let lists =
-        answers.iter().filter_map(|answer| answer.list.as_ref()).filter(|list| list.has_served());
-    let (own, others): (Vec<_>, Vec<_>) = lists.partition(|list| list.cluster_id == cluster_id);
-    let other = others.into_iter().find(|list| list.member_at(urls).is_none());
-    other.filter(|_| own.is_empty()).map(|list| list.cluster_id)
+/// If a member of the own cluster runs, the other one is the stranger. Otherwise one URL is enough:
+/// a recovered cluster has a single member, and the old volumes of the others must not outvote it.
+pub(super) fn other_cluster<'a>(
+    answers: &'a [Answer],
+    cluster_id: u64,
+    urls: &[String],
+) -> Option<(&'a str, u64)> {
+    let lists = answers.iter().filter_map(|answer| Some((&*answer.url, answer.list.as_ref()?)));
+    let served = lists.filter(|(_, list)| list.has_served());
+    let (own, others): (Vec<_>, Vec<_>) =
+        served.partition(|(_, list)| list.cluster_id == cluster_id);
+    let other = others.into_iter().find(|(_, list)| list.member_at(urls).is_none());
+    other.filter(|_| own.is_empty()).map(|(url, list)| (url, list.cluster_id))
 }
 
 /// A member list that a quorum has confirmed.
