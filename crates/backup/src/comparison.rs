@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 
 use crate::secrets::has_secret_field;
 use crate::segment::{self, Record};
-use crate::{Catalog, Error, HistoryId, Run, SegmentName, Store};
+use crate::{Catalog, Error, HistoryId, Position, Run, SegmentName, Store};
 
 /// The most pairs of runs of which a store remembers that they agree.
 const MAX_AGREEMENTS: usize = 10_000;
@@ -102,9 +102,14 @@ pub(crate) fn find_conflict<'a>(
 }
 
 fn have_contrary_names(earlier: &Run, later: &Run) -> bool {
-    let (Some(one), Some(other)) = (earlier.end(), later.end()) else { return false };
-    let revision_falls = (one.index <= other.index && one.revision > other.revision)
-        || (other.index <= one.index && other.revision > one.revision);
+    let Some(one) = earlier.end() else { return false };
+    // Not only the ends, because a copy with less data passes the original's revision in time.
+    let points =
+        |run: &Run| run.bases.first().map(|base| base.position).into_iter().chain(run.end());
+    let falls =
+        |from: Position, to: Position| from.index <= to.index && from.revision > to.revision;
+    let revision_falls = points(earlier)
+        .any(|one| points(later).any(|other| falls(one, other) || falls(other, one)));
     // A run without an origin does not know that it has less data than the target.
     let is_unordered = earlier.origin.is_none() || later.origin.is_none();
     let has_less = later.bases.first().is_some_and(|base| base.position.index < one.index);

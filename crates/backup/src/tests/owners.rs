@@ -419,3 +419,20 @@ fn an_older_run_is_protected_if_the_newer_one_cannot_be_read() {
         assert!(is_protected(&place, 0) && is_protected(&place, 1));
     }
 }
+
+#[test]
+fn a_rollback_stays_disputed_when_it_has_passed_the_lost_revision() {
+    let mut place = Place::new();
+    place.start(1, 1).write_each_second(2);
+    let mut copy = Place::new().start(1, 2);
+    copy.clock = Arc::clone(&place.clock);
+    // Like the entries of a start, these have no revision.
+    for _ in 0..3 {
+        copy.apply(InternalRaftRequest { alarm: Some(Default::default()), ..Default::default() });
+    }
+    place.restart(&mut copy, 1);
+    for _ in 0..5 {
+        copy.write_each_second(1);
+        assert!(place.is_disputed() && is_protected(&place, 0));
+    }
+}
