@@ -162,6 +162,27 @@ impl Routes<'_> {
         self.find_later_state_at_time(plan).or_else(|| self.find_earlier_state_at_time(plan))
     }
 
+    /// Returns a run whose log is lost or unreadable at the time of a plan, and may have had later
+    /// entries by then. Without it, nothing shows whether the member of the plan was behind.
+    pub fn find_lost_witness(&self, plan: &Plan) -> Option<RunId> {
+        let Position { time, index, .. } = plan.end;
+        let last_lost_index = |run: &Run| {
+            let at = run.segments.iter().position(|segment| segment.end.time > time)?;
+            let next = &run.segments[at];
+            let before = run.segments[..at].last().map(|segment| segment.end);
+            let before = before.or(run.bases.first().map(|base| base.position))?;
+            if before.time > time {
+                return None;
+            }
+            match segment::read(self.store, next) {
+                Ok(_) => Some(next.first_index - 1).filter(|lost| *lost > before.index),
+                Err(_) => Some(next.end.index),
+            }
+        };
+        let mut runs = self.catalog.runs_of(plan.history);
+        runs.find(|run| last_lost_index(run) > Some(index)).map(|run| run.id)
+    }
+
     /// Returns the newest point beyond a plan that a route names for its time, or an earlier one.
     fn find_later_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
         let Position { time, index, .. } = plan.end;

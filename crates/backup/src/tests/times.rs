@@ -29,6 +29,25 @@ fn a_time_has_the_entries_of_any_member_although_another_one_was_behind() {
 }
 
 #[test]
+fn a_lost_segment_of_the_member_that_was_ahead_is_reported() {
+    let mut place = Place::new();
+    let (mut current, mut behind) = (place.start(1, 1), place.start(1, 1));
+    current.write_each_second(3);
+    let time = place.now().minus(SECOND / 2);
+    current.write_each_second(3);
+    behind.put(6);
+    behind.ship(SECOND);
+    let before = place.catalog();
+    let lost_witness = |catalog| {
+        let routes = Routes::find(&place.store, catalog).unwrap();
+        routes.find_lost_witness(&routes.plan(Point::Time(time), None).unwrap())
+    };
+    assert_eq!(lost_witness(&before), None);
+    place.lose(before.runs[0].segment_with(4).unwrap());
+    assert_eq!(lost_witness(&place.catalog()), Some(before.runs[0].id));
+}
+
+#[test]
 fn a_time_has_the_last_entries_of_the_member_before_one_that_was_behind() {
     let mut place = Place::new();
     let mut first = place.start(1, 1);

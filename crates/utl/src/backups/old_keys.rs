@@ -70,6 +70,13 @@ impl Backup {
                 plan.last_run()
             )));
         }
+        if let Some(lost) = needs_certainty.then(|| routes.find_lost_witness(&plan)).flatten() {
+            return Err(Error::BadBackup(format!(
+                "the log of the run {lost} is lost or unreadable at this time: accept the state of \
+                 another member with --run {}, or use --rev",
+                plan.last_run()
+            )));
+        }
         Ok(OldState { state: self.replay(&plan)?, meaning })
     }
 

@@ -139,12 +139,19 @@ fn describe_other_data(
         );
         Finding::warning(text, format!("its last readable point by then is {options}"))
     });
+    let lost = wants_time.then(|| routes.find_lost_witness(plan)).flatten().map(|run| {
+        let text = format!(
+            "the log of the run {run} is lost or unreadable at this time. If the other members \
+             were behind, this state is too old"
+        );
+        Finding::warning(text, "check the restored keys, or use --to-revision")
+    });
     let lacks_entry = matches!(request.point, Point::Revision(_)) && plan.segments.is_empty();
     let later = lacks_entry.then(|| {
         let text = "only a base has this revision, so users, leases and v2 keys are those of";
         Finding::warning(format!("{text} {}", plan.end.time), "")
     });
-    Ok([dispute, choice, newer, other, later].into_iter().flatten().collect())
+    Ok([dispute, choice, newer, other, lost, later].into_iter().flatten().collect())
 }
 
 /// Writes the result with this revision, and returns the findings about it.
