@@ -54,7 +54,8 @@ impl Quotas {
                 account.refused += 1;
                 return Ok(Some(format!(
                     "pintle: quota of prefix {} exceeded: the store has no room for more {what}; \
-                     {first_step}compact the store, or shorten its retention",
+                     {first_step}compact the store, shorten its retention, or raise \
+                     --quota-backend-bytes",
                     quoted(prefix)
                 )));
             }

@@ -68,7 +68,8 @@ impl ConsulKey {
         if self.field("value").is_none() {
             take(Ok(Item::NoValue))?;
         }
-        let scope = ["partition", "namespace"].map(|name| self.field(name).cloned());
+        let scope = ["partition", "namespace"]
+            .map(|name| self.field(name).filter(|_| is_set(name)).cloned());
         take(Ok(Item::MayRepeat(scope)))?;
         take(self.to_put().map(Item::Key))
     }
