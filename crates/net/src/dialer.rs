@@ -62,11 +62,9 @@ impl Dialer {
 
     /// Returns the certificate of the server at a secure URL, whether it is valid or not.
     pub async fn presented_certificate(&self, url: &Url) -> Option<CertificateInfo> {
-        if !url.scheme().is_secure() {
-            return None;
-        }
+        let name = self.tls.as_ref().filter(|_| url.scheme().is_secure())?.name_of(url.hostname());
         let stream = self.connect_without_tls(url).await.ok()?;
-        CertificateInfo::parse(presented_chain(stream, url.hostname()).await?.first()?)
+        CertificateInfo::parse(presented_chain(stream, name).await?.first()?)
     }
 
     async fn connect_without_tls(&self, url: &Url) -> io::Result<Stream> {

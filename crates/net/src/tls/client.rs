@@ -110,13 +110,14 @@ impl ClientTls {
         self.secure(Stream::connect(url).await?, url.hostname()).await
     }
 
+    /// Returns the name by which this client knows the server at a host.
+    pub(crate) fn name_of<'a>(&'a self, host: &'a str) -> &'a str {
+        if self.info.server_name.is_empty() { host } else { &self.info.server_name }
+    }
+
     /// Performs the TLS handshake with a host on an existing connection.
     pub async fn secure(&self, stream: Stream, host: &str) -> io::Result<Stream> {
-        let name = match self.info.server_name.as_str() {
-            "" => host,
-            name => name,
-        };
-        let (connector, name) = (self.connector()?, server_name(name)?);
+        let (connector, name) = (self.connector()?, server_name(self.name_of(host))?);
         let with_text = |error: io::Error| {
             let text = handshake_error::describe(&error).unwrap_or_else(|| "EOF".to_owned());
             io::Error::new(error.kind(), text)
