@@ -121,10 +121,12 @@ fn have_contrary_logs(store: &Store, runs: [&Run; 2]) -> Result<bool, Error> {
     let agreements = || store.agreements.lock().unwrap_or_else(PoisonError::into_inner);
     let (ids, index) = (runs.map(|run| run.id), last_common_index(runs));
     let overlap = runs.iter().all(|run| run.segment_with(index).is_some());
-    if !overlap || agreements().get(&ids) == Some(&index) {
+    if agreements().get(&ids) == Some(&index) {
         return Ok(false);
     }
-    match compare_ends(store, runs)? {
+    let comparison =
+        if overlap { compare_ends(store, runs)? } else { compare_adjacent(store, runs, index)? };
+    match comparison {
         Comparison::Different => return Ok(true),
         // The segments may be readable the next time.
         Comparison::Unknown => return Ok(false),
@@ -136,4 +138,23 @@ fn have_contrary_logs(store: &Store, runs: [&Run; 2]) -> Result<bool, Error> {
     }
     agreements.insert(ids, index);
     Ok(false)
+}
+
+/// Compares the last entry of one run, at `index`, with the next one, with which another begins.
+///
+/// A run can miss the empty entry of its member's first election. So a copy that lacks just one
+/// entry of its original has no index in common with it. But no term begins with a request.
+fn compare_adjacent(store: &Store, runs: [&Run; 2], index: u64) -> Result<Comparison, Error> {
+    let find = |index| runs.iter().find_map(|run| run.segment_with(index));
+    let (Some(before), Some(after)) = (find(index), find(index + 1)) else {
+        return Ok(Comparison::Unknown);
+    };
+    let last = read_if_possible(store, before)?.and_then(|mut log| log.pop());
+    let next = read_if_possible(store, after)?.and_then(|log| log.into_iter().next());
+    let Some((last, next)) = last.zip(next) else { return Ok(Comparison::Unknown) };
+    let skips_election = next.is_request() && next.entry.term() != last.entry.term();
+    Ok(match skips_election || next.revision < last.revision {
+        true => Comparison::Different,
+        false => Comparison::Same(Vec::new()),
+    })
 }

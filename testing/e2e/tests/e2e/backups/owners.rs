@@ -205,3 +205,21 @@ fn a_prune_that_fails_is_reported() {
     assert!(find.status().unwrap().success());
     crate::verdicts::assert_warning(&member, &["its last prune has failed"]);
 }
+
+#[test]
+fn a_rollback_by_one_entry_without_a_revision_disputes_the_target() {
+    let backup = Backup::in_directory();
+    let mut member = backup.start_member(&[]);
+    wait_for(&member, "last_revision", 1);
+    wait_for(&member, "last_revision", write_keys(&member, "a").0);
+    let (data, copy) = (member.data_dir(), backup.dir.join("copy"));
+    member.pause().unwrap();
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    member.resume().unwrap();
+    assert_eq!(backup.ctl(&member, &["role", "add", "lost"]).code, 0);
+    member.stop().unwrap();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(copy, data).unwrap();
+    member.restart(&backup.pintle).unwrap();
+    wait_for_diagnosis(&backup, &member, true);
+}
