@@ -90,7 +90,11 @@ impl Target for Directory {
             // It would keep a full disk full.
             let _ = self.disk.remove_file(&temporary);
         })?;
-        self.disk.rename(&temporary, &path)?;
+        match self.disk.rename(&temporary, &path) {
+            // Members that were restored together record the same fact at the same time.
+            Err(error) if error.kind() == ErrorKind::NotFound && self.disk.exists(&path)? => {}
+            renamed => renamed?,
+        }
         self.disk.sync_dir(dir)
     }
 
