@@ -156,6 +156,7 @@ impl World {
 
     fn claim(&mut self, at: usize) -> CheckResult {
         self.report.claims += 1;
+        let was_ended = self.sites[at].is_ended;
         self.sites.iter_mut().enumerate().for_each(|(other, site)| site.is_ended = other != at);
         // The second attempt is in a new history.
         for _ in 0..2 {
@@ -172,6 +173,10 @@ impl World {
             }
         }
         let status = self.settle()?.remove(&at);
+        // Clones stay in a history that a claim has ended, and leave it only when it counts again.
+        if was_ended && matches!(status, Some(TargetStatus::Disputed(_))) {
+            return self.claim(at);
+        }
         ensure(matches!(status, Some(TargetStatus::Owner(_))), Checker::Backup, || {
             format!("after its claim, cluster {at} has the status {status:?}")
         })

@@ -8,10 +8,11 @@ use pintle_sim::{TargetBug, TargetReport, run_shared_target};
 
 #[test]
 fn clusters_that_share_a_target_keep_the_three_guarantees() {
-    let seeds = std::env::var("PINTLE_SEEDS").map_or(12, |text| text.parse().unwrap());
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let first: u64 = number("PINTLE_FIRST_SEED", 0);
     let run =
         |seed| run_shared_target(seed, None).unwrap_or_else(|violation| panic!("{violation}"));
-    let reports: Vec<_> = (0..seeds).map(run).collect();
+    let reports: Vec<_> = (first..first + number("PINTLE_SEEDS", 12)).map(run).collect();
     let counts = |report: &TargetReport| {
         let TargetReport { healthy_restores, refusals, successions, claims, moves, pruned } =
             *report;
@@ -20,6 +21,11 @@ fn clusters_that_share_a_target_keep_the_three_guarantees() {
     for at in 0..6 {
         assert!(reports.iter().any(|report| counts(report)[at] > 0), "count {at} is always 0");
     }
+}
+
+#[test]
+fn a_second_claim_ends_a_dispute_with_a_clone_that_an_earlier_claim_has_hidden() {
+    run_shared_target(80, None).unwrap_or_else(|violation| panic!("{violation}"));
 }
 
 #[test]
