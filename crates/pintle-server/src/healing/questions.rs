@@ -368,9 +368,9 @@ async fn resolve(url: &str, timeout: Duration) -> Option<Vec<SocketAddr>> {
 
 fn describe_unlisted(url: &str) -> String {
     format!(
-        "{url}: this member is at none of the peer URLs that it lists. If it is a copy, see \
-         `pintle recover`. If it has moved, run `pintle member update`. For etcd behind a \
-         balancer, name the members themselves"
+        "{url}: this member is at none of the peer URLs that it lists. It may have been \
+         removed. If it is a copy, see `pintle recover`. If it has moved, run `pintle member \
+         update`. For etcd behind a balancer, name the members themselves"
     )
 }
 
