@@ -120,6 +120,8 @@ pub struct Shipper {
     status: ShipperStatus,
     preparation: Preparation,
     run: Option<Run>,
+    /// The last complete base, whose run may have ended.
+    newest_base: Option<inventory::Start>,
     /// The earliest time of the next run, and the pause after it if it is short.
     run_due: Duration,
     pause_after_short_run: Duration,
@@ -188,6 +190,7 @@ impl Shipper {
             status: ShipperStatus::default(),
             preparation: Preparation::List,
             run: None,
+            newest_base: None,
             run_due: Duration::ZERO,
             pause_after_short_run: Duration::ZERO,
             refused_since: None,
@@ -302,6 +305,14 @@ impl Shipper {
                 }
             }
         }
+    }
+
+    /// Checks at once that the target still has the base that was just uploaded. A volume may have
+    /// been mounted meanwhile.
+    pub fn check_base(&self) -> Result<(), Error> {
+        let label = self.options.label.as_deref();
+        let loss = self.newest_base.and_then(|base| base.find_loss(&self.store, label));
+        loss.map_or(Ok(()), Err)
     }
 
     fn begin_run(&mut self, member: &mut dyn Member) -> Result<Option<Run>, Error> {
@@ -442,6 +453,7 @@ impl Shipper {
             self.status.parts += 1;
             if is_complete {
                 run.inventory.note_complete(self.buffer.now());
+                self.newest_base = run.inventory.newest_base();
                 (self.status.bases, self.status.db_bytes) =
                     (self.status.bases + 1, base.db_bytes());
                 self.status.history = run.origin.map(|origin| origin.history);

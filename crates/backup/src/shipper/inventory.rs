@@ -51,10 +51,18 @@ pub struct SearchResult {
 
 /// A base, with the number of its parts and that of the first segment after it.
 #[derive(Debug, Clone, Copy)]
-struct Start {
+pub(super) struct Start {
     base: BaseName,
     parts: u64,
     sequence: u64,
+}
+
+impl Start {
+    /// Returns a lost object of the base, or the loss of its name.
+    pub(super) fn find_loss(self, store: &Store, label: Option<&str>) -> Option<Error> {
+        let find_lost_label = || only_loss(store.read(&self.base.run.label_object(label?)));
+        find_lost_part(store, self).or_else(find_lost_label)
+    }
 }
 
 impl Inventory {
@@ -88,6 +96,10 @@ impl Inventory {
         let recent = self.recent.iter().map(|(name, _)| *name).collect();
         let Self { uploaded, merged, .. } = *self;
         Some(LossSearch { store: store.clone(), start, uploaded, merged, recent })
+    }
+
+    pub(super) fn newest_base(&self) -> Option<Start> {
+        self.complete
     }
 
     /// Returns the loss that a search has found, unless there is a newer base by now.

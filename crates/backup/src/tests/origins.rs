@@ -28,13 +28,27 @@ impl Place {
     }
 
     /// Uploads only a base, as `backup now` does.
-    pub(super) fn upload_base(&mut self, cluster: &mut Cluster, label: Option<&str>) {
+    pub(super) fn upload_base(&mut self, cluster: &mut Cluster, label: Option<&str>) -> Shipper {
         let options = ShipperOptions { label: label.map(str::to_owned), ..self.options(1) };
         let buffer = Buffer::new(Arc::clone(&self.clock) as _, 0);
         let mut shipper = Shipper::new(self.store.clone(), buffer, options, self.random.split());
         while shipper.status().bases == 0 {
             shipper.step(&mut cluster.state).unwrap();
         }
+        shipper
+    }
+}
+
+#[test]
+fn a_requested_base_that_has_lost_a_part_or_its_name_is_no_success() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let shipper = place.upload_base(&mut cluster, Some("named"));
+    shipper.check_base().unwrap();
+    let run = place.catalog().runs.into_iter().find(|run| run.label.is_some()).unwrap();
+    for object in [run.id.label_object("named"), run.bases[0].part(0)] {
+        place.lose(&object);
+        assert_eq!(shipper.check_base().unwrap_err().bad_object(), Some(&*object));
     }
 }
 

@@ -128,6 +128,9 @@ fn upload(
         let status = shipper.status();
         run = status.run.or(run);
         if let Some((run, point)) = run.zip(status.shipped) {
+            shipper.check_base().map_err(|error| {
+                format!("{error}; delete the rest with `pintle backup prune --run {run} --force`")
+            })?;
             let (url, run) = (target.url.to_string(), run.to_string());
             tracing::info!(target = url, run, "uploaded a backup on request");
             return Ok(BackupPoint {
