@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// One interval stands for the six hours between two bases, so an hour stands for 90 days.
+// One interval stands for the six hours between two full backups, so an hour stands for 90 days.
 const baseInterval = 10 * time.Second
 
 const (
@@ -148,7 +148,12 @@ func (m *member) start(program, cluster string) {
 
 func (m *member) stop(signal syscall.Signal) {
 	check(m.process.Process.Signal(signal))
-	must(m.process.Process.Wait())
+	process := m.process.Process
+	defer time.AfterFunc(patience, func() { process.Kill() }).Stop()
+	state := must(process.Wait())
+	if !state.Success() && state.Sys().(syscall.WaitStatus).Signal() != signal {
+		fail("%s has ended with %v", m.name, state)
+	}
 }
 
 func (m *member) startAgain() {

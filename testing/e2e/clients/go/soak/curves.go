@@ -13,6 +13,8 @@ import (
 	"time"
 )
 
+const pointSeconds = 5
+
 // A curve is level if the median of its last quarter exceeds that of the third by no more than the
 // margin. Something that grows steadily from zero exceeds it by 40%.
 type curve struct {
@@ -33,8 +35,8 @@ func newCurves(m *member) curves {
 			must(fmt.Sscan(rest, &kibibytes))
 			return kibibytes / 1024
 		}},
-		{name: "threads", margin: 0.1, measure: func() float64 { return entries("task") }},
-		{name: "descriptors", margin: 0.1, measure: func() float64 { return entries("fd") }},
+		{name: "threads", margin: 0.05, measure: func() float64 { return entries("task") }},
+		{name: "descriptors", margin: 0.05, measure: func() float64 { return entries("fd") }},
 		{name: "files", margin: 0.1, measure: func() float64 { return sizeOf(m.dataDir()).files }},
 		{name: "files, MB", margin: 0.05, measure: func() float64 { return sizeOf(m.dataDir()).megabytes }},
 		{name: "lines of metrics", margin: 0.03, measure: func() float64 {
@@ -46,10 +48,11 @@ func newCurves(m *member) curves {
 }
 
 func (all curves) record(ctx context.Context) {
-	for pause(ctx, 5*time.Second) {
+	for pause(ctx, pointSeconds*time.Second) {
 		for _, curve := range all {
 			curve.values = append(curve.values, curve.measure())
 		}
+		all.draw("curves.svg")
 	}
 }
 
@@ -58,7 +61,7 @@ func (all curves) checkLevel() {
 		quarter := len(curve.values) / 4
 		third, last := median(curve.values[2*quarter:3*quarter]), median(curve.values[3*quarter:])
 		log.Printf("%s: %.1f in the third quarter, %.1f in the last", curve.name, third, last)
-		if last > third*(1+curve.margin) {
+		if last == 0 || last > third*(1+curve.margin) {
 			fail("the curve %q is not level", curve.name)
 		}
 	}
@@ -73,9 +76,9 @@ func (all curves) draw(path string) {
 		for at, value := range curve.values {
 			points += fmt.Sprintf("%d,%.1f ", at*width/len(curve.values), height*(1-value/highest))
 		}
-		svg += fmt.Sprintf(`<g transform="translate(0,%d)"><text x="4" y="-8">%s: 0 to %.0f, over %s</text>`+
+		svg += fmt.Sprintf(`<g transform="translate(0,%d)"><text x="4" y="-8">%s: 0 to %.0f, over %d minutes</text>`+
 			`<rect width="%d" height="%d" fill="#eee"/><polyline points="%s" fill="none" stroke="navy"/></g>`,
-			number*row+30, curve.name, highest, *duration, width, height, points)
+			number*row+30, curve.name, highest, len(curve.values)*pointSeconds/60, width, height, points)
 	}
 	check(os.WriteFile(path, []byte(svg+"</svg>\n"), 0o644))
 }

@@ -96,7 +96,6 @@ func main() {
 	drill()
 	checkLogs()
 	curves.checkLevel()
-	curves.draw("curves.svg")
 	log.Printf("%d writes, %d events, %d locks, %d clients; %d failures",
 		writes.Load(), events.Load(), locks.Load(), connections.Load(), failures.Load())
 	if failures.Load() > 0 {

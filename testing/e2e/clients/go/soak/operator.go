@@ -77,7 +77,7 @@ func drill() {
 	reader := connect("root", restored)
 	defer reader.Close()
 	if !slices.EqualFunc(list(reader, "").Kvs, expected.Kvs, isSameVersion) {
-		fail("the restore of revision %d has other keys", expected.Header.Revision)
+		fail("the restore of revision %d differs from the cluster", expected.Header.Revision)
 	}
 	restored.stop(syscall.SIGKILL)
 	check(os.RemoveAll(restored.dataDir()))
@@ -88,7 +88,8 @@ func isSameVersion(one, other *mvccpb.KeyValue) bool {
 		return one == other
 	}
 	return bytes.Equal(one.Key, other.Key) && bytes.Equal(one.Value, other.Value) &&
-		one.ModRevision == other.ModRevision && one.Lease == other.Lease
+		one.ModRevision == other.ModRevision && one.CreateRevision == other.CreateRevision &&
+		one.Version == other.Version && one.Lease == other.Lease
 }
 
 func compareHashes() {

@@ -18,7 +18,8 @@ import (
 // uploads within it.
 const settlingTime = 25 * time.Second
 
-// These alerts look back, and rightly report what the operator has done.
+// These alerts look back, and rightly report what the operator has done. No other one may fire,
+// even during a disturbance.
 var alertsOfTheOperator = []string{"EtcdMemberRestarts", "EtcdMemberReplaced", "EtcdManyLeaderChanges"}
 
 type period struct{ start, end time.Time }
@@ -28,7 +29,7 @@ var disturbances struct {
 	periods []*period
 }
 
-// disturb runs an action during which warnings and failed calls are right.
+// disturb runs an action during which warnings and failed calls are expected.
 func disturb(what string, action func()) {
 	log.Print(what)
 	disturbances.Lock()
@@ -104,7 +105,7 @@ func watchForWarnings(ctx context.Context) {
 	}
 }
 
-// checkLogs reports each kind of warning once, and checks that the periodic work has happened.
+// checkLogs reports each kind of warning once, and checks that the periodic work still happens.
 func checkLogs() {
 	counts, warnings := map[string]int{}, map[string][]string{}
 	for _, member := range members {
@@ -114,22 +115,24 @@ func checkLogs() {
 				Ts         time.Time
 			}
 			err := json.Unmarshal([]byte(line), &entry)
-			counts[entry.Msg]++
+			if time.Since(entry.Ts) < *duration/4 {
+				counts[entry.Msg]++
+			}
 			if err != nil || (entry.Level != "info" && wasCalm(entry.Ts, entry.Ts)) {
 				warnings[entry.Msg] = append(warnings[entry.Msg], member.name+": "+line)
 			}
 		}
 	}
 	for _, lines := range warnings {
-		fail("%d warnings like this one of %s", len(lines), lines[0])
+		fail("%d warnings like this one from %s", len(lines), lines[0])
 	}
 	for _, work := range []string{
 		"finished scheduled compaction", "saved snapshot to disk", "uploaded a full backup",
 		"pruned the backup", "rehearsed a restore",
 	} {
-		log.Printf("%d times: %s", counts[work], work)
+		log.Printf("%d times in the last quarter: %s", counts[work], work)
 		if counts[work] == 0 {
-			fail("no member has logged %q", work)
+			fail("no member has logged %q in the last quarter", work)
 		}
 	}
 }
