@@ -47,9 +47,14 @@ impl<'a> Qualification<'a> {
             ensure!(known.contains(&&**name), "unknown check {name}: choose from {known:?}");
         }
         for &(name, script) in &self.checks {
+            let is_install = name == "install";
             let is_wanted = names.is_empty() || names.iter().any(|wanted| wanted == name);
-            if is_wanted && !self.has_passed(name) {
+            if (is_wanted || is_install) && !self.has_passed(name) {
                 self.run_check(name, script)?;
+            }
+            // The later checks need its program.
+            if is_install && !self.has_passed(name) {
+                break;
             }
         }
         let report = self.report();
@@ -61,7 +66,8 @@ impl<'a> Qualification<'a> {
     }
 
     fn run_check(&self, name: &str, script: &str) -> anyhow::Result<()> {
-        let log_path = self.dir.join(name).with_extension("log");
+        let attempt = self.results(name).lines().count() + 1;
+        let log_path = self.dir.join(format!("{name}-{attempt}.log"));
         eprintln!("== {name}: its output is in {}", log_path.display());
         let log = File::create(&log_path)?;
         let mut bash = Command::new("bash");
