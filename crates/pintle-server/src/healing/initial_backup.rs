@@ -332,7 +332,8 @@ impl FormerCluster {
             let asked = cluster_info::fetch_members_at(&self.dialer, url, ANSWER_TIME);
             if self.runtime.block_on(asked).is_ok_and(|(cluster_id, _)| cluster_id == id) {
                 bail!(
-                    "its cluster still runs at {url}: to join that, start this member with --join"
+                    "its cluster still runs at {url}: to join that, start this member with \
+                     --join. To make a copy, use `pintle backup restore`"
                 );
             }
         }
