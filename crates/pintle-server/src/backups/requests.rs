@@ -129,9 +129,10 @@ fn upload(
         run = status.run.or(run);
         if let Some((run, point)) = run.zip(status.shipped) {
             shipper.check_base().map_err(|error| {
-                let remedy = format!("delete the rest with `pintle backup prune URL --run {run} --force`");
-tracing::warn!(target = %target.url, %error, remedy, "a requested backup is incomplete");
-format!("{error}; {remedy}")
+                let remedy =
+                    format!("delete the rest with `pintle backup prune URL --run {run} --force`");
+                tracing::warn!(target = %target.url, %error, remedy, "a backup is incomplete");
+                format!("{error}; {remedy}")
             })?;
             let (url, run) = (target.url.to_string(), run.to_string());
             tracing::info!(target = url, run, "uploaded a backup on request");
