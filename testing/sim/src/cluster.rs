@@ -314,6 +314,8 @@ impl Cluster {
             return Ok(());
         }
         match event {
+            // An earlier wake-up has replaced this one, and the next is already scheduled.
+            Event::Wake { host, .. } if self.hosts[host].wake > Some(self.now()) => Ok(()),
             Event::Wake { host, .. } => {
                 self.hosts[host].wake = None;
                 self.step(host)
