@@ -7,63 +7,39 @@
 //! `PINTLE_FIRST_SEED` sets the first seed. Each seed chooses its options and faults. Add a
 //! separate test for each seed that fails, with a `Case` that shows that it reaches the problem.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use pintle_sim::{
     BackupReport, Case, ClusterPlan, ClusterReport, Scenario, measure_failover, run_cluster,
 };
 
+use crate::many_seeds::{run_all, seeds};
 use crate::recorded::{reach_case, reach_cluster_case};
 
 /// The default number of seeds.
 const SEEDS: u64 = 32;
-/// Number of threads. Each seed runs in one of them.
-const THREADS: u64 = 4;
-
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
-}
 
 /// Returns a plan without healing, in which odd seeds use the v2 API.
 fn plan(seed: u64) -> ClusterPlan {
     ClusterPlan { uses_v2: seed % 2 == 1, ..ClusterPlan::default() }
 }
 
-/// Runs seeds. Returns the sum of their statistics, and all failures.
-fn run_all(
-    seeds: impl IntoIterator<Item = u64>,
-    plan: impl Fn(u64) -> ClusterPlan,
-) -> (ClusterReport, Vec<String>) {
-    let (mut sum, mut failed) = (ClusterReport::default(), Vec::new());
-    for seed in seeds {
-        match run_cluster(seed, plan(seed)) {
-            Ok(report) => sum.add(&report),
-            Err(violation) => failed.push(violation.to_string()),
-        }
+/// Runs seeds, which must pass. Returns the sum of their statistics.
+#[track_caller]
+fn run_plans(seeds: Range<u64>, plan: impl Fn(u64) -> ClusterPlan + Sync) -> ClusterReport {
+    let mut sum = ClusterReport::default();
+    for report in run_all(seeds, |seed| run_cluster(seed, plan(seed))) {
+        sum.add(&report);
     }
-    (sum, failed)
+    sum
 }
 
 #[test]
 fn clusters_recover_from_random_faults() {
-    let first = number("PINTLE_FIRST_SEED").unwrap_or(0);
-    let end = first + number("PINTLE_SEEDS").unwrap_or(SEEDS);
-    let (mut sum, mut failed) = (ClusterReport::default(), Vec::new());
-    std::thread::scope(|scope| {
-        let share = |thread| {
-            let seeds = (first..end).filter(move |seed| seed % THREADS == thread);
-            move || run_all(seeds, ClusterPlan::mixed)
-        };
-        let threads: Vec<_> = (0..THREADS).map(|thread| scope.spawn(share(thread))).collect();
-        for thread in threads {
-            let (report, more) = thread.join().expect("runs do not panic");
-            sum.add(&report);
-            failed.extend(more);
-        }
-    });
+    let sum = run_plans(seeds(SEEDS), ClusterPlan::mixed);
     eprintln!("{sum:#?}");
-    assert!(failed.is_empty(), "{} failed: {}", failed.len(), failed.join("\n"));
-    if end - first >= SEEDS {
+    if seeds(SEEDS).count() as u64 >= SEEDS {
         assert_eq!(unseen(&sum), [""; 0], "these cases did not occur");
     }
 }
@@ -117,8 +93,7 @@ fn members_catch_up_although_a_read_of_old_entries_fails() {
 #[test]
 fn a_cluster_without_faults_keeps_its_leader() {
     let plan = ClusterPlan { scenario: Scenario::NoFaults, ..ClusterPlan::default() };
-    let (_, failed) = run_all(0..5, |_| plan);
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    run_plans(0..5, |_| plan);
 }
 
 #[test]
@@ -126,31 +101,28 @@ fn a_flapping_link_does_not_depose_the_leader() {
     for members in [3, 5] {
         let scenario = Scenario::FlappingLink;
         let plan = ClusterPlan { scenario, members: Some(members), ..ClusterPlan::default() };
-        let (sum, failed) = run_all(0..10, |_| plan);
-        assert!(failed.is_empty(), "{}", failed.join("\n"));
+        let sum = run_plans(0..10, |_| plan);
         assert!(sum.flaps > 100, "{sum:?}");
     }
 }
 
 #[test]
 fn a_client_keeps_its_leases_while_leaders_fail() {
-    let first = number("PINTLE_FIRST_SEED").unwrap_or(0);
-    let seeds = first..first + number("PINTLE_SEEDS").unwrap_or(24);
     let scenario = Scenario::LeaderFaults;
-    let (sum, failed) = run_all(seeds, |seed| ClusterPlan { scenario, ..plan(seed) });
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    let sum = run_plans(seeds(24), |seed| ClusterPlan { scenario, ..plan(seed) });
     assert!(sum.renewals > 500 && sum.expired > 100, "{sum:?}");
 }
 
 #[test]
 fn a_slow_leader_hands_over_unless_all_disks_are_slow() {
-    let first = number("PINTLE_FIRST_SEED").unwrap_or(0);
-    let seeds = first..first + number("PINTLE_SEEDS").unwrap_or(24);
     let (scenario, time) = (Scenario::SlowDisks, Duration::from_secs(8));
     let members = |seed| Some(if seed % 3 == 0 { 5 } else { 3 });
-    let (sum, failed) =
-        run_all(seeds, |seed| ClusterPlan { scenario, time, members: members(seed), ..plan(seed) });
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    let sum = run_plans(seeds(24), |seed| ClusterPlan {
+        scenario,
+        time,
+        members: members(seed),
+        ..plan(seed)
+    });
     assert!(sum.stalls > 0, "{sum:?}");
 }
 
@@ -205,11 +177,8 @@ fn a_cluster_seed_determines_the_whole_run() {
 /// links and disks.
 #[test]
 fn a_crashed_leader_is_replaced_quickly() {
-    let first = number("PINTLE_FIRST_SEED").unwrap_or(0);
-    let seeds = number("PINTLE_SEEDS").unwrap_or(12);
     for (members, others) in [(3, 0), (5, 0), (5, 1)] {
-        let run = |seed| measure_failover(seed, members, others).expect("the seed passes");
-        let mut waits: Vec<Duration> = (first..first + seeds).flat_map(run).collect();
+        let mut waits = run_all(seeds(12), |seed| measure_failover(seed, members, others)).concat();
         waits.sort_unstable();
         let at = |percent| waits[(waits.len() - 1) * percent / 100];
         let (count, longest) = (waits.len(), at(100));
@@ -219,7 +188,7 @@ fn a_crashed_leader_is_replaced_quickly() {
             at(50),
             at(99),
         );
-        assert!(longest < Duration::from_secs(1), "of seeds from {first}: {longest:?}");
+        assert!(longest < Duration::from_secs(1), "{longest:?}");
     }
 }
 
@@ -239,7 +208,6 @@ fn a_sole_voter_reads_what_its_learners_have_acknowledged() {
         has_large_store: true,
         ..ClusterPlan::default()
     };
-    let (sum, failed) = run_all(0..12, |_| plan);
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    let sum = run_plans(0..12, |_| plan);
     assert!(sum.cases.of(Case::LearnerAnswer) > 100, "{sum:?}");
 }

@@ -6,22 +6,15 @@
 
 use pintle_sim::{Checker, Rollback, run_rollback};
 
-fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("PINTLE_SEEDS").map_or(40, |seeds| seeds.parse().unwrap())
-}
+use crate::many_seeds::{run_all, seeds};
 
 #[test]
 fn a_member_keeps_the_writes_that_the_others_have_lost() {
-    let (mut reasons, mut failed) = (String::new(), Vec::new());
-    for seed in seeds() {
-        for rollback in [Rollback::OldCopies, Rollback::Wipe] {
-            match run_rollback(seed, rollback, true) {
-                Ok(Some(reason)) => reasons += &reason,
-                other => failed.push(format!("{rollback:?}: {other:?}")),
-            }
-        }
+    let mut reasons = String::new();
+    for rollback in [Rollback::OldCopies, Rollback::Wipe] {
+        let run = |seed| Ok(run_rollback(seed, rollback, true)?.expect("the member stops"));
+        reasons.extend(run_all(seeds(40), run));
     }
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
     for rule in ["an earlier term", "has term", "another request", "data differs"] {
         assert!(reasons.contains(rule), "no seed has met the rule {rule:?}");
     }
@@ -29,9 +22,9 @@ fn a_member_keeps_the_writes_that_the_others_have_lost() {
 
 #[test]
 fn a_member_that_has_only_been_away_joins_again() {
-    for seed in seeds() {
-        assert_eq!(run_rollback(seed, Rollback::None, true), Ok(None));
-    }
+    run_all(seeds(40), |seed| {
+        run_rollback(seed, Rollback::None, true).map(|reason| assert_eq!(reason, None))
+    });
 }
 
 #[test]

@@ -7,57 +7,36 @@
 //! `PINTLE_FIRST_SEED` sets the first seed. Odd seeds also use the v2 API. Add a separate test
 //! below for each seed that fails.
 
+use std::ops::Range;
+
 use pintle_sim::{Plan, Report, run};
 
+use crate::many_seeds::{run_all, seeds};
 use crate::recorded::reach_case;
 
 /// The default number of seeds.
 const SEEDS: u64 = 200;
-/// Number of threads. Each seed runs in one of them.
-const THREADS: u64 = 4;
-
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
-}
 
 /// The plan of the long runs.
 fn plan(seed: u64) -> Plan {
     Plan { uses_v2: seed % 2 == 1, ..Plan::default() }
 }
 
-/// Runs seeds. Returns the sum of their statistics, and all failures.
-fn run_all(
-    seeds: impl IntoIterator<Item = u64>,
-    plan: impl Fn(u64) -> Plan,
-) -> (Report, Vec<String>) {
-    let (mut sum, mut failed) = (Report::default(), Vec::new());
-    for seed in seeds {
-        match run(seed, plan(seed)) {
-            Ok(report) => sum.add(&report),
-            Err(violation) => failed.push(violation.to_string()),
-        }
+/// Runs seeds, which must pass. Returns the sum of their statistics.
+#[track_caller]
+fn run_plans(seeds: Range<u64>, plan: impl Fn(u64) -> Plan + Sync) -> Report {
+    let mut sum = Report::default();
+    for report in run_all(seeds, |seed| run(seed, plan(seed))) {
+        sum.add(&report);
     }
-    (sum, failed)
+    sum
 }
 
 #[test]
 fn members_recover_from_disk_faults_and_crashes() {
-    let first = number("PINTLE_FIRST_SEED").unwrap_or(0);
-    let end = first + number("PINTLE_SEEDS").unwrap_or(SEEDS);
-    let (mut sum, mut failed) = (Report::default(), Vec::new());
-    std::thread::scope(|scope| {
-        let share =
-            |thread| move || run_all((first..end).filter(|seed| seed % THREADS == thread), plan);
-        let threads: Vec<_> = (0..THREADS).map(|thread| scope.spawn(share(thread))).collect();
-        for thread in threads {
-            let (report, more) = thread.join().expect("runs do not panic");
-            sum.add(&report);
-            failed.extend(more);
-        }
-    });
+    let sum = run_plans(seeds(SEEDS), plan);
     eprintln!("{sum:#?}");
-    assert!(failed.is_empty(), "{} failed: {}", failed.len(), failed.join("\n"));
-    if end - first >= SEEDS {
+    if seeds(SEEDS).count() as u64 >= SEEDS {
         assert_eq!(unseen(&sum), [""; 0], "these cases did not occur");
     }
 }

@@ -6,13 +6,11 @@
 
 use pintle_sim::{TargetBug, TargetReport, run_shared_target};
 
+use crate::many_seeds::{run_all, seeds};
+
 #[test]
 fn clusters_that_share_a_target_keep_the_three_guarantees() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first: u64 = number("PINTLE_FIRST_SEED", 0);
-    let run =
-        |seed| run_shared_target(seed, None).unwrap_or_else(|violation| panic!("{violation}"));
-    let reports: Vec<_> = (first..first + number("PINTLE_SEEDS", 12)).map(run).collect();
+    let reports = run_all(seeds(12), |seed| run_shared_target(seed, None));
     let counts = |report: &TargetReport| {
         let TargetReport { healthy_restores, refusals, successions, claims, moves, pruned } =
             *report;
