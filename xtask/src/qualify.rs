@@ -1,11 +1,10 @@
 //! `cargo xtask qualify`: runs the long checks of `qualify/checks.txt` on one clean commit.
 //!
-//! Each check has a log in `target/qualify/COMMIT`, and a file with its result once it has ended.
-//! A second run leaves out the checks that have passed. The report also counts failed attempts, so
-//! that repeating a check hides nothing.
+//! Each attempt at a check has a log and a file with its result in `target/qualify/COMMIT`.
+//! A second run leaves out the checks that have passed. The report also lists failed and interrupted
+//! attempts, so that repeating a check hides nothing.
 
 use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -14,6 +13,8 @@ use anyhow::ensure;
 use crate::command::{output_of, run_command};
 
 const CHECKS: &str = include_str!("qualify/checks.txt");
+/// The check that builds the program for the others.
+const INSTALL: &str = "install";
 const PASSED: &str = "passed";
 
 /// Runs the checks with these names, or all. Fails unless the commit has then passed all checks.
@@ -46,16 +47,22 @@ impl<'a> Qualification<'a> {
         for name in names {
             ensure!(known.contains(&&**name), "unknown check {name}: choose from {known:?}");
         }
-        for &(name, script) in &self.checks {
-            let is_install = name == "install";
-            let is_wanted = names.is_empty() || names.iter().any(|wanted| wanted == name);
-            if (is_wanted || is_install) && !self.has_passed(name) {
-                self.run_check(name, script)?;
-            }
-            // The later checks need its program.
-            if is_install && !self.has_passed(name) {
-                break;
-            }
+        let run_checks = |is_due: &dyn Fn(&str) -> bool| {
+            let checks = self.checks.iter();
+            let mut open = checks.filter(|(name, _)| is_due(name) && !self.has_passed(name));
+            open.try_for_each(|(name, script)| self.run_check(name, script))
+        };
+        let is_wanted = |name: &str| {
+            name != INSTALL && (names.is_empty() || names.iter().any(|wanted| wanted == name))
+        };
+        run_checks(&|name| name == INSTALL)?;
+        if self.has_passed(INSTALL) {
+            std::thread::scope(|scope| {
+                let simulations =
+                    scope.spawn(|| run_checks(&|name| is_wanted(name) && is_simulation(name)));
+                let others = run_checks(&|name| is_wanted(name) && !is_simulation(name));
+                others.and(simulations.join().expect("the thread does not panic"))
+            })?;
         }
         let report = self.report();
         fs::write(self.dir.join("report.md"), &report)?;
@@ -66,11 +73,14 @@ impl<'a> Qualification<'a> {
     }
 
     fn run_check(&self, name: &str, script: &str) -> anyhow::Result<()> {
-        let attempt = self.results(name).lines().count() + 1;
-        let log_path = self.dir.join(format!("{name}-{attempt}.log"));
+        let attempt = self.results(name).len() + 1;
+        let result_path = self.result_path(name, attempt);
+        fs::write(&result_path, row(name, "interrupted", ""))?;
+        let log_path = result_path.with_extension("log");
         eprintln!("== {name}: its output is in {}", log_path.display());
         let log = File::create(&log_path)?;
-        let mut bash = Command::new("bash");
+        let mut bash = Command::new("chrt");
+        bash.args([if is_simulation(name) { "--idle" } else { "--other" }, "0", "bash"]);
         bash.args(["-euxo", "pipefail", "-c", script]).current_dir(self.root);
         // A variable that is left from a run by hand could shorten a check.
         for (variable, _) in std::env::vars_os() {
@@ -89,32 +99,49 @@ impl<'a> Qualification<'a> {
         let has_tested_nothing = script.contains("cargo test") && log.contains("ok. 0 passed");
         let verdict = if has_succeeded && !has_tested_nothing { PASSED } else { "FAILED" };
         let minutes = started.elapsed().as_secs().div_ceil(60);
-        let mut results = File::options().create(true).append(true).open(self.dir.join(name))?;
-        writeln!(results, "{verdict} | {minutes} | {}", skipped_parts(&log).join("; "))?;
+        let mut rows = row(name, verdict, &minutes.to_string());
+        for part in skipped_parts(&log) {
+            rows += &row(&format!("{name}: {part}"), "skipped", "");
+        }
+        fs::write(result_path, rows)?;
         eprintln!("== {name}: {verdict}");
         Ok(())
     }
 
-    /// Returns a line for each attempt that has ended.
-    fn results(&self, name: &str) -> String {
-        fs::read_to_string(self.dir.join(name)).unwrap_or_default()
+    fn result_path(&self, name: &str, attempt: usize) -> PathBuf {
+        self.dir.join(format!("{name}-{attempt}.result"))
+    }
+
+    /// Returns the rows of the report for each attempt.
+    fn results(&self, name: &str) -> Vec<String> {
+        (1..)
+            .map_while(|attempt| fs::read_to_string(self.result_path(name, attempt)).ok())
+            .collect()
     }
 
     fn has_passed(&self, name: &str) -> bool {
-        self.results(name).lines().any(|result| result.starts_with(PASSED))
+        self.results(name).iter().any(|rows| rows.starts_with(&format!("| {name} | {PASSED} |")))
     }
 
     fn report(&self) -> String {
         let mut report = format!("Commit `{}`, seed {}\n\n", &self.commit[..8], self.seed);
-        report += "| check | result | minutes | skipped parts |\n|---|---|--:|---|\n";
+        report += "| check | result | minutes |\n|---|---|--:|\n";
         for (name, _) in &self.checks {
-            let results = self.results(name);
-            for result in results.lines().chain(results.is_empty().then_some("not run | |")) {
-                report += &format!("| {name} | {result} |\n");
-            }
+            let rows = self.results(name).concat();
+            report += &if rows.is_empty() { row(name, "not run", "") } else { rows };
         }
         report
     }
+}
+
+/// Returns whether a check does not depend on real time. It then runs beside the others, and gets
+/// the processor time that they leave.
+fn is_simulation(name: &str) -> bool {
+    name.starts_with("simulated-")
+}
+
+fn row(check: &str, result: &str, minutes: &str) -> String {
+    format!("| {check} | {result} | {minutes} |\n")
 }
 
 fn clean_commit(root: &Path) -> anyhow::Result<String> {
@@ -129,7 +156,9 @@ fn clean_commit(root: &Path) -> anyhow::Result<String> {
 fn skipped_parts(log: &str) -> Vec<String> {
     let part = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
         ["==", step, "skipped", ..] => Some(step.to_owned()),
-        [_, "skipped,", "missing:", ..] => Some(line.trim_end_matches(':').to_owned()),
+        [count, "skipped,", "missing:", ref what @ ..] => {
+            Some(format!("{count} without {}", what.join(" ").trim_end_matches(':')))
+        }
         _ => None,
     };
     log.lines().filter_map(part).collect()
@@ -154,15 +183,16 @@ mod tests {
     #[ignore = "needs git"]
     fn a_second_run_continues_and_its_report_hides_nothing() {
         let dir = repository();
-        let checks = "once:\nmkdir target/once; echo '2 skipped, missing: IPv6:'\n\n\
-                      late:\ntest -e target/ready";
+        let checks = "install:\nmkdir target/once; echo '2 skipped, missing: IPv6:'\n\n\
+                      late:\ntest -e target/ready\n\n\
+                      simulated-disk:\nchrt -p $$ | grep IDLE";
         let qualification = Qualification::new(dir.path(), checks).unwrap();
-        assert!(qualification.run(&["once".to_owned()]).is_err());
+        assert!(qualification.run(&["install".to_owned()]).is_err());
         assert!(qualification.report().contains("| late | not run |"));
         assert!(qualification.run(&[]).is_err());
         fs::write(dir.join("target/ready"), "").unwrap();
         qualification.run(&[]).unwrap();
-        for part in ["missing: IPv6 |", "| late | FAILED |", "| late | passed |"] {
+        for part in ["2 without IPv6 | skipped |", "| late | FAILED |", "| late | passed |"] {
             assert!(qualification.report().contains(part), "{part}");
         }
     }
@@ -172,9 +202,13 @@ mod tests {
     fn a_check_does_not_pass_without_tests_or_with_changed_sources() {
         let dir = repository();
         assert!(Qualification::new(dir.path(), CHECKS).unwrap().report().contains("| soak |"));
-        for check in ["check:\necho cargo test: ok. 0 passed", "check:\ntouch new.rs"] {
+        for (check, result) in [
+            ("install:\necho cargo test: ok. 0 passed", "FAILED"),
+            ("install:\ntouch new.rs", "interrupted"),
+        ] {
             let qualification = Qualification::new(dir.path(), check).unwrap();
-            assert!(qualification.run(&[]).is_err() && !qualification.has_passed("check"));
+            assert!(qualification.run(&[]).is_err() && !qualification.has_passed(INSTALL));
+            assert!(qualification.report().contains(result));
         }
     }
 }
