@@ -229,7 +229,7 @@ fn detects_data_that_is_given_up_to_a_cluster_that_was_formed_again() {
 
 #[test]
 fn detects_a_removed_member_that_a_supervisor_brings_back() {
-    breaks_rule(ClusterBug::EveryStartIsWanted, None, 2, "and comes back");
+    breaks_rule(ClusterBug::EveryStartIsWanted, None, 45, "and comes back");
 }
 
 #[test]
@@ -239,20 +239,20 @@ fn detects_founders_that_ignore_the_calls_of_their_cluster() {
 
 #[test]
 fn detects_an_outdated_machine_that_harms_healthy_members() {
-    breaks_rule(ClusterBug::RepeatedIds, Some(Ending::Restore), 3, "stopped a restored member");
-    breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 0, "a copy goes on");
+    breaks_rule(ClusterBug::RepeatedIds, Some(Ending::Restore), 4, "stopped a restored member");
+    breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 3, "a copy goes on");
 }
 
 #[test]
 fn detects_a_learner_that_takes_a_vote_after_a_restart() {
-    breaks_rule(ClusterBug::ForgottenRole, None, 8, "changes its role");
+    breaks_rule(ClusterBug::ForgottenRole, None, 62, "changes its role");
 }
 
 #[test]
 fn detects_a_learner_that_hides_that_it_is_cut_off() {
     for (bug, checker, recorded) in [
         (ClusterBug::CutOffLearnerReads, Checker::Linearizable, 18),
-        (ClusterBug::FalseDataAge, Checker::Answer, 69),
+        (ClusterBug::FalseDataAge, Checker::Answer, 81),
     ] {
         let plan =
             ClusterPlan { bug: Some(bug), has_serving_learners: true, ..ClusterPlan::default() };

@@ -51,18 +51,22 @@ fn a_cluster_restores_its_backups_around_a_gap() {
 
 #[test]
 fn a_cluster_restores_its_backups_although_an_object_is_lost() {
-    reach_case(50, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.lost_objects));
+    reach_case(67, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.lost_objects));
+}
+
+#[test]
+fn a_cluster_restores_its_backups_after_a_prune() {
+    reach_case(32, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.pruned));
 }
 
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
 fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
-    let BackupReport { restores, crossings, refusals, compared_bases, pruned, .. } = sum.backups;
+    let BackupReport { restores, crossings, refusals, compared_bases, .. } = sum.backups;
     let others = [
         ("restores", restores),
         ("restores across runs", crossings),
         ("refused restores", refusals),
         ("compared bases", compared_bases),
-        ("pruned objects", pruned),
         ("stalled uploaders", sum.backups.stalls),
         ("checks of healthy backups", sum.backups.health_checks),
         ("long applies", sum.cases.of(Case::LongApply)),
@@ -87,7 +91,7 @@ fn a_restart_at_the_time_of_an_earlier_start_repeats_no_request_id() {
 #[test]
 fn members_catch_up_although_a_read_of_old_entries_fails() {
     let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
-    reach_cluster_case(39, Case::FailedLogRead, |_| plan);
+    reach_cluster_case(50, Case::FailedLogRead, |_| plan);
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn a_slow_leader_hands_over_unless_all_disks_are_slow() {
 #[test]
 fn renewals_do_not_wait_for_the_disk_of_the_leader() {
     let scenario = Scenario::LeaderFaults;
-    for seed in [134, 171] {
+    for seed in [134, 172] {
         reach_cluster_case(seed, Case::RenewalDuringSync, |it| ClusterPlan {
             scenario,
             ..plan(it)
@@ -151,7 +155,7 @@ fn late_member_changes_do_not_prevent_recovery() {
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(103, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
+    reach_cluster_case(114, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are
@@ -196,7 +200,7 @@ fn a_crashed_leader_is_replaced_quickly() {
 fn learners_serve_clients_and_refuse_them_while_they_are_cut_off() {
     let plan = |seed| ClusterPlan { has_serving_learners: true, ..ClusterPlan::mixed(seed) };
     reach_cluster_case(0, Case::LearnerAnswer, plan);
-    reach_cluster_case(0, Case::LearnerRefusal, plan);
+    reach_cluster_case(3, Case::LearnerRefusal, plan);
 }
 
 /// A learner can acknowledge a write while the voter still applies it on another thread.

@@ -21,7 +21,7 @@ fn a_clone_does_not_remove_its_original() {
 
 #[test]
 fn a_member_whose_volume_returns_after_its_replacement_joins_again() {
-    passes(22, Case::ReturnAfterReplacement);
+    passes(32, Case::ReturnAfterReplacement);
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn no_second_cluster_forms_while_one_member_keeps_its_data() {
 
 #[test]
 fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not_know() {
-    passes(1, Case::RollbackBeforeLeader);
+    passes(7, Case::RollbackBeforeLeader);
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_leader_hands_over_to_a_preferred_member_among_all_other_faults() {
 
 #[test]
 fn a_clone_forms_no_cluster_although_all_others_have_lost_their_data() {
-    passes(368, Case::CloneAmongEmptyMembers);
+    passes(539, Case::CloneAmongEmptyMembers);
 }
 
 #[test]
@@ -51,13 +51,13 @@ fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
 
 #[test]
 fn the_rules_hold_whatever_the_operator_does() {
-    passes(22, Case::Recall);
-    passes(2, Case::StaysLearner);
+    passes(32, Case::Recall);
+    passes(4, Case::StaysLearner);
     passes(44, Case::ForcedOut);
     passes(1, Case::OldMachine);
     passes(5, Case::CallOfStranger);
     passes(62, Case::CopyStops);
-    passes(2, Case::FewerLearners);
+    passes(11, Case::FewerLearners);
     passes(5, Case::RollbackAmongFaults);
     passes(4, Case::VolumeReturnsToEmptyCluster);
 }
