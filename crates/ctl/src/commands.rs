@@ -58,7 +58,7 @@ use crate::{Context, Error};
 ///     group: AUTHENTICATION,
 ///     commands: &[Command {
 ///         usage: "enable",
-///         short: "Makes clients log in; needs a user root with the role root",
+///         short: "Makes clients log in; needs the user root",
 ///         run: Some(|context| Box::pin(enable(context))),
 ///         ..Command::EMPTY
 ///     }],

@@ -27,6 +27,7 @@ const URLS: ValueKind = ValueKind::Urls;
 const LIST: ValueKind = ValueKind::List;
 const NAMES: ValueKind = ValueKind::Names;
 const IGNORED: ValueKind = ValueKind::Ignored;
+const LESS_IF_LIMITED: &str = "The default is less if memory is limited.";
 const CLIENT_TLS: &str = "client-transport-security";
 const PEER_TLS: &str = "peer-transport-security";
 const CLUSTER_STATE: ValueKind = ValueKind::OneOf(&["new", "existing", "auto"]);
@@ -529,7 +530,7 @@ pub const OPTIONS: &[OptionRow] = &[
     extension("join", URLS, "", "Peer or client URLs of a cluster to join if there is no data."),
     extension("auto-rejoin", BOOL, "false", "Replace this member if its data is lost or damaged."),
     extension("auto-promote", BOOL, "false", "Have this member promoted while it is a learner.")
-        .second_line("On by default with --join or --auto-rejoin."),
+        .second_line("On by default for a member that joins by itself."),
     extension("max-voters", UINT32, "7", "Stay a learner if the cluster has this many voters.")
         .second_line("Applies to --auto-promote. 0 is no limit."),
     extension("learner-serves-clients", BOOL, "false", "As a learner, answer like a follower."),
@@ -587,7 +588,8 @@ pub const OPTIONS: &[OptionRow] = &[
         "Time for which any moment can be restored; 0 deletes no backup.",
     ),
     extension("backup-keep-daily", UINT, "30", "Number of days that keep one full copy."),
-    extension("backup-buffer-bytes", SIZE, "64MiB", "Memory for entries that await an upload."),
+    extension("backup-buffer-bytes", SIZE, "64MiB", "Memory for entries that await an upload.")
+        .second_line(LESS_IF_LIMITED),
     extension(
         "backup-verify-interval",
         SECONDS,
@@ -638,7 +640,8 @@ pub const OPTIONS: &[OptionRow] = &[
         SIZE,
         "64MiB",
         "Bytes of memory for large reads and writes in progress; 0 is no limit.",
-    ),
+    )
+    .second_line(LESS_IF_LIMITED),
     extension(
         "fair-scheduling",
         BOOL,
@@ -718,20 +721,23 @@ pub const OPTIONS: &[OptionRow] = &[
         "value-memory-bytes",
         SIZE,
         "512MiB",
-        "Bytes of memory for the newest values. The default is less if memory is limited.",
-    ),
+        "Bytes of memory for the newest values.",
+    )
+    .second_line(LESS_IF_LIMITED),
     once_experimental(
         "page-cache-bytes",
         SIZE,
         "4MiB",
         "Bytes of memory for pages of the db file.",
-    ),
+    )
+    .second_line(LESS_IF_LIMITED),
     once_experimental(
         "recent-events-bytes",
         SIZE,
         "2MiB",
         "Bytes of memory for recent events; slower watchers read the db file.",
-    ),
+    )
+    .second_line(LESS_IF_LIMITED),
     once_experimental(
         "v2-history",
         UINT,

@@ -23,7 +23,7 @@ pub(super) const COMMAND: Command = Command {
     commands: &[
         Command {
             usage: "enable",
-            short: "Makes clients log in; needs a user root with the role root",
+            short: "Makes clients log in; needs the user root",
             run: Some(|context| Box::pin(enable(context))),
             ..Command::EMPTY
         },
