@@ -13,6 +13,9 @@ use crate::{Cluster, EndpointState, remedies};
 /// histograms; etcd recommends 10 ms for the log and 25 ms for the db file.
 const MAX_SYNC_TIME: Duration = Duration::from_millis(16);
 const MAX_COMMIT_TIME: Duration = Duration::from_millis(32);
+/// pintle commits the writes of seconds at once, and requests do not wait for that. This is the
+/// bucket of etcd's alert for commits, which fires at 250 ms.
+const MAX_DEFERRED_COMMIT_TIME: Duration = Duration::from_millis(256);
 /// The parts of the quota from which on there is a warning or an error.
 const NEARLY_FULL: f64 = 0.8;
 const FULL: f64 = 0.95;
@@ -83,9 +86,11 @@ fn disk(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Finding>) {
         let remedy = "enlarge its volume or free space on it; the member stops when it is full";
         findings.push(Finding::warning(text, remedy));
     }
+    let max_commit_time =
+        if state.metrics.is_pintle() { MAX_DEFERRED_COMMIT_TIME } else { MAX_COMMIT_TIME };
     for (what, histogram, limit) in [
         ("syncs of the log", SYNCS, MAX_SYNC_TIME),
-        ("commits to the db file", COMMITS, MAX_COMMIT_TIME),
+        ("commits to the db file", COMMITS, max_commit_time),
     ] {
         if let Some(time) = state.metrics.slowest_percent(histogram).filter(|time| *time > limit) {
             let title = cluster.title(state);

@@ -224,6 +224,21 @@ fn finds_full_and_slow_disks() {
 }
 
 #[test]
+fn the_larger_commits_of_pintle_may_take_longer_than_those_of_etcd() {
+    for (server, seconds, warnings) in
+        [("etcd", 0.064, 1), ("pintle", 0.064, 0), ("pintle", 0.512, 1)]
+    {
+        let mut endpoints = healthy();
+        endpoints[1].metrics = Metrics::parse(&format!(
+            "etcd_disk_backend_commit_duration_seconds_bucket{{le=\"{seconds}\"}} 1000\n\
+             {server}_disk_stalled 0\n"
+        ));
+        let slow = problems(endpoints).into_iter().filter(|it| it.text.contains("slow disk"));
+        assert_eq!(slow.count(), warnings, "{server}, {seconds} s");
+    }
+}
+
+#[test]
 fn tells_when_a_store_without_compactions_is_full() {
     let mut endpoints = healthy();
     for state in &mut endpoints {
