@@ -84,6 +84,7 @@ func main() {
 			member.restart()
 		}
 	})
+	go recordStalls()
 	startPrometheus()
 	curves := newCurves(members[0])
 	running.Go(func() { curves.record(ctx) })

@@ -24,32 +24,44 @@ var alertsOfTheOperator = []string{"EtcdMemberRestarts", "EtcdMemberReplaced", "
 
 type period struct{ start, end time.Time }
 
-var disturbances struct {
+type periods struct {
 	sync.Mutex
-	periods []*period
+	all []*period
 }
+
+// begin adds a period, and returns the function that ends it.
+func (p *periods) begin(start time.Time) func() {
+	p.Lock()
+	defer p.Unlock()
+	own := &period{start: start}
+	p.all = append(p.all, own)
+	return func() {
+		p.Lock()
+		defer p.Unlock()
+		own.end = time.Now()
+	}
+}
+
+func (p *periods) overlap(from, until time.Time) bool {
+	p.Lock()
+	defer p.Unlock()
+	return slices.ContainsFunc(p.all, func(one *period) bool {
+		return one.start.Before(until) && (one.end.IsZero() || one.end.After(from))
+	})
+}
+
+var disturbances periods
 
 // disturb runs an action during which warnings and failed calls are expected.
 func disturb(what string, action func()) {
 	log.Print(what)
-	disturbances.Lock()
-	own := &period{start: time.Now()}
-	disturbances.periods = append(disturbances.periods, own)
-	disturbances.Unlock()
+	end := disturbances.begin(time.Now())
 	action()
 	time.Sleep(settlingTime)
-	disturbances.Lock()
-	defer disturbances.Unlock()
-	own.end = time.Now()
+	end()
 }
 
-func wasCalm(from, until time.Time) bool {
-	disturbances.Lock()
-	defer disturbances.Unlock()
-	return !slices.ContainsFunc(disturbances.periods, func(p *period) bool {
-		return p.start.Before(until) && (p.end.IsZero() || p.end.After(from))
-	})
-}
+func wasCalm(from, until time.Time) bool { return !disturbances.overlap(from, until) }
 
 func startPrometheus() {
 	config := fmt.Sprintf(`global: {scrape_interval: 5s, evaluation_interval: 5s}
@@ -97,7 +109,8 @@ func watchForWarnings(ctx context.Context) {
 		begun := time.Now()
 		output, err := run("diagnose")
 		if (err != nil || strings.Contains(output, "warning: ")) && wasCalm(begun, time.Now()) {
-			fail("diagnose:\n%s", output)
+			problems, _, _ := strings.Cut(output, "info: ")
+			fail("diagnose: %s", problems)
 		}
 	}
 	if !fired["EtcdMemberReplaced"] {
@@ -118,7 +131,8 @@ func checkLogs() {
 			if time.Since(entry.Ts) < *duration/4 {
 				counts[entry.Msg]++
 			}
-			if err != nil || (entry.Level != "info" && wasCalm(entry.Ts, entry.Ts)) {
+			hasCause := !wasCalm(entry.Ts, entry.Ts) || isWarningOfStall(entry.Msg, entry.Ts)
+			if err != nil || (entry.Level != "info" && !hasCause) {
 				warnings[entry.Msg] = append(warnings[entry.Msg], member.name+": "+line)
 			}
 		}

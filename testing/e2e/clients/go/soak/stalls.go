@@ -1,0 +1,45 @@
+package main
+
+// Shared machines stall now and then, and a member is right to warn of that. The test syncs a file
+// of its own, to tell these stalls from those that a member causes itself.
+
+import (
+	"log"
+	"os"
+	"slices"
+	"time"
+)
+
+const (
+	// Members warn from 100 ms on, and a stall can begin between two probes.
+	probeInterval = 25 * time.Millisecond
+	shortestStall = 75 * time.Millisecond
+	// The time after a stall in which the requests that have waited end.
+	stallAftermath = time.Second
+)
+
+var (
+	stalls           periods
+	warningsOfStalls = []string{
+		"apply request took too long", "request stats", "slow fdatasync",
+		"disk is slow; requests wait for syncs of the log",
+	}
+)
+
+func recordStalls() {
+	file := must(os.Create("probe"))
+	for {
+		begun := time.Now()
+		time.Sleep(probeInterval)
+		must(file.WriteString("."))
+		check(file.Sync())
+		if delay := time.Since(begun) - probeInterval; delay >= shortestStall {
+			log.Printf("the machine has stalled for %v", delay.Round(time.Millisecond))
+			time.AfterFunc(stallAftermath, stalls.begin(begun))
+		}
+	}
+}
+
+func isWarningOfStall(message string, at time.Time) bool {
+	return slices.Contains(warningsOfStalls, message) && stalls.overlap(at, at)
+}
