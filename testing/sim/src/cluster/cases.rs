@@ -92,6 +92,8 @@ cases! {
     StopForSecondHistory,
     /// A voter heals after `--max-learners` was lowered.
     FewerLearners,
+    /// The operator removes a spare that has the only place for a learner, which a voter needs.
+    SpareInTheWay,
     /// The volume of a founder returns after it has healed in a cluster that was formed again.
     VolumeReturnsToEmptyCluster,
 }

@@ -19,6 +19,7 @@ use crate::file_damage::DB;
 use crate::violation::{CheckResult, Checker, ensure};
 
 const INTERVAL: Duration = Duration::from_millis(300);
+const NO_PLACE: &str = "no place for a learner";
 
 impl Cluster {
     pub(super) fn run_operator(&mut self) -> CheckResult {
@@ -137,7 +138,7 @@ impl Cluster {
             self.healers[host].is_dismissed = true;
             return self.switch_off(host);
         }
-        let lacks_place = self.healers[host].reason.contains("no place for a learner");
+        let lacks_place = self.healers[host].reason.contains(NO_PLACE);
         if self.has_fewer_learners && self.is_calm && lacks_place {
             // A voter that was wiped again before its promotion has stayed a learner.
             let stays = |at: &HostIndex| {
@@ -153,6 +154,20 @@ impl Cluster {
             ["stays out", "keeps its files"].iter().any(|it| healer.reason.contains(it));
         let is_wanted = !healer.is_dismissed && !healer.is_clone && !self.is_forked;
         if self.is_calm && is_in_doubt && is_wanted { self.set_up_again(host) } else { Ok(()) }
+    }
+
+    /// Handles a learner that leaves the free vote to another member. After `--max-learners` was
+    /// lowered, that member may wait for this one's place, and its message asks for a removal.
+    pub(super) fn handle_waiting_spare(&mut self, host: HostIndex) -> CheckResult {
+        let lacks_place = |at: HostIndex| {
+            let waits = self.has_process(at) && self.hosts[at].member.is_none();
+            waits && self.healers[at].reason.contains(NO_PLACE)
+        };
+        if self.has_fewer_learners && self.is_calm && (0..self.hosts.len()).any(lacks_place) {
+            self.report.cases.record(Case::SpareInTheWay);
+            self.dismiss(host)?;
+        }
+        Ok(())
     }
 
     /// Handles a process that has exited because its member was removed.

@@ -50,6 +50,11 @@ fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
 }
 
 #[test]
+fn a_voter_heals_once_the_spare_in_its_place_is_removed() {
+    passes(101_541, Case::SpareInTheWay);
+}
+
+#[test]
 fn the_rules_hold_whatever_the_operator_does() {
     passes(32, Case::Recall);
     passes(4, Case::StaysLearner);

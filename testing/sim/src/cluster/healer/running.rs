@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use pintle_node::MemberId;
-use pintle_node::rejoin::{Answer, MemberList, Promotion, check_replaceable};
+use pintle_node::rejoin::{Answer, MemberList, Promotion, PromotionDelay, check_replaceable};
 use pintle_proto::etcdserverpb::InternalRaftRequest;
 use pintle_proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use pintle_state::MemberChange;
@@ -109,11 +109,11 @@ impl Cluster {
         confirmed: Option<MemberList>,
     ) -> CheckResult {
         let lists = self.hosts[host].member.as_ref().map(member_list).zip(confirmed);
-        if lists.is_none_or(|(own, it)| {
-            self.own_promotion(host).check_turn(&own, answers, &it).is_err()
-        }) {
+        let turn = lists.map(|(own, it)| self.own_promotion(host).check_turn(&own, answers, &it));
+        if turn != Some(Ok(())) {
             self.wait(host, Task::Watch, PAUSE);
-            return Ok(());
+            let gives_way = turn == Some(Err(PromotionDelay::OthersGoFirst));
+            return if gives_way { self.handle_waiting_spare(host) } else { Ok(()) };
         }
         self.check_role(host, false)?;
         let change = MemberChange::Promote(MemberId(self.hosts[host].id));
