@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -23,6 +24,7 @@ var (
 	warningsOfStalls = []string{
 		"apply request took too long", "request stats", "slow fdatasync",
 		"disk is slow; requests wait for syncs of the log",
+		"a linearizable read takes", "connecting to it takes",
 	}
 )
 
@@ -40,6 +42,7 @@ func recordStalls() {
 	}
 }
 
-func isWarningOfStall(message string, at time.Time) bool {
-	return slices.Contains(warningsOfStalls, message) && stalls.overlap(at, at)
+func isWarningOfStall(message string, from, until time.Time) bool {
+	isInMessage := func(text string) bool { return strings.Contains(message, text) }
+	return slices.ContainsFunc(warningsOfStalls, isInMessage) && stalls.overlap(from, until)
 }

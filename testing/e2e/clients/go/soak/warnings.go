@@ -108,13 +108,25 @@ func watchForWarnings(ctx context.Context) {
 		}
 		begun := time.Now()
 		output, err := run("diagnose")
-		if (err != nil || strings.Contains(output, "warning: ")) && wasCalm(begun, time.Now()) {
-			problems, _, _ := strings.Cut(output, "info: ")
-			fail("diagnose: %s", problems)
+		if wasCalm(begun, time.Now()) {
+			checkDiagnosis(output, err, begun)
 		}
 	}
 	if !fired["EtcdMemberReplaced"] {
 		fail("no alert has reported a replacement, so the silence of the others proves nothing")
+	}
+}
+
+func checkDiagnosis(output string, err error, begun time.Time) {
+	if err != nil {
+		fail("%v", err)
+	}
+	for line := range strings.Lines(output) {
+		// Like the alert, this warning looks back. checkLogs finds elections that have no cause.
+		isOfOperator := strings.Contains(line, "changes of the leader")
+		if strings.HasPrefix(line, "warning: ") && !isOfOperator && !isWarningOfStall(line, begun, time.Now()) {
+			fail("diagnose: %s", line)
+		}
 	}
 }
 
@@ -131,8 +143,9 @@ func checkLogs() {
 			if time.Since(entry.Ts) < *duration/4 {
 				counts[entry.Msg]++
 			}
-			hasCause := !wasCalm(entry.Ts, entry.Ts) || isWarningOfStall(entry.Msg, entry.Ts)
-			if err != nil || (entry.Level != "info" && !hasCause) {
+			hasCause := !wasCalm(entry.Ts, entry.Ts) || isWarningOfStall(entry.Msg, entry.Ts, entry.Ts)
+			needsCause := entry.Level != "info" || strings.Contains(entry.Msg, "became leader")
+			if err != nil || (needsCause && !hasCause) {
 				warnings[entry.Msg] = append(warnings[entry.Msg], member.name+": "+line)
 			}
 		}
