@@ -185,10 +185,9 @@ impl History for Reader {
 
     fn kv_at(&self, key: &[u8], main: i64) -> Result<Option<Bytes>, HistoryError> {
         match self.kv_at(key, main) {
-            Err(error) if error.is_damage() => Err(into_history_error(error)),
-            // If the revision is compacted or unreadable, watchers get the event without `prev_kv`,
-            // as in etcd.
-            found => Ok(found.ok().flatten()),
+            // Watchers then get the event without `prev_kv`, as in etcd.
+            Err(Error::Compacted) => Ok(None),
+            found => found.map_err(into_history_error),
         }
     }
 }

@@ -52,7 +52,7 @@ pub trait History: Send + Sync + 'static {
     }
 
     /// Returns the encoded `mvccpb.KeyValue` of `key` at revision `main`, or `None` if the key did
-    /// not exist then or the revision is compacted. Fails if the store is damaged.
+    /// not exist then or the revision is compacted. Fails if the store cannot be read.
     fn kv_at(&self, key: &[u8], main: i64) -> Result<Option<Bytes>, HistoryError>;
 
     /// Like [`History::kv_at`], but also returns `None` instead of waiting for the disk or failing.

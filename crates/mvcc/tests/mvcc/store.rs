@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pintle_env::{Disk, SimDisk};
 use pintle_mvcc::{
-    Backend, Bucket, CompactionProgress, Error, KeyRange, Range, SortOrder, SortTarget, Store, Task,
+    Backend, Bucket, CompactionProgress, Error, History, HistoryError, KeyRange, Range, SortOrder,
+    SortTarget, Store, Task,
 };
 
 use crate::helpers::{
@@ -70,6 +71,22 @@ fn opens_a_db_file_with_a_bumped_revision() {
     assert_eq!(records(store.reader.backend()).len(), 3, "etcd keeps the empty record as well");
     let kv = store.reader.kv_at(b"b", 1_000_000_003).unwrap().unwrap();
     assert_eq!(fields(&kv).create_revision, 1_000_000_003);
+}
+
+#[test]
+fn a_previous_value_that_cannot_be_read_is_an_error_for_watchers() {
+    let disk = SimDisk::new(3);
+    let mut store = try_open(&disk).unwrap();
+    put_each(&mut store, &["a"; 500]);
+    flush(store.reader.backend());
+    // Without a cache of pages, each old value comes from the disk.
+    let (disk, options) =
+        (disk.kill(), pintle_bolt::Options { cache_bytes: 0, ..Default::default() });
+    let backend = Backend::open(Arc::new(disk.clone()), Path::new(PATH), options).unwrap();
+    let store = Store::open(backend, pintle_mvcc::Options::default()).unwrap();
+    disk.crash();
+    let previous = History::kv_at(&store.reader, b"a", 250);
+    assert!(matches!(previous, Err(HistoryError::Unreadable(_))), "{previous:?}");
 }
 
 #[test]
