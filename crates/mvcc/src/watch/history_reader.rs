@@ -189,7 +189,13 @@ impl HistoryReader {
         }
         let from = if self.oldest_first { oldest } else { newest };
         self.oldest_first = !self.oldest_first;
-        match self.read(hub, from) {
+        let chunk = self.read(hub, from);
+        // After a snapshot, the ring has events whose previous values are not in the old store.
+        if hub.refresh_store(&mut self.store) {
+            self.cache.clear();
+            return true;
+        }
+        match chunk {
             Ok(chunk) => {
                 let unsynced = list_scanning(hub, chunk.first_revision, chunk.last_revision);
                 match self.assign_events(chunk.clone(), &unsynced) {
