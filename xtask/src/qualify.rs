@@ -1,8 +1,8 @@
 //! `cargo xtask qualify`: runs the long checks of `qualify/checks.txt` on one clean commit.
 //!
 //! Each attempt at a check has a log and a file with its result in `target/qualify/COMMIT`.
-//! A second run leaves out the checks that have passed. The report also lists failed and interrupted
-//! attempts, so that repeating a check hides nothing.
+//! A second run leaves out the checks that have passed. The report also lists failed and
+//! interrupted attempts, so that repeating a check hides nothing.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -23,7 +23,11 @@ func operate(ctx context.Context, random *rand.Rand) {
 	withMember := func(what string, action func(*member)) func() {
 		return func() {
 			member := members[1+random.IntN(len(members)-1)]
+			before := countLeaderChanges()
 			disturb(what+" "+member.name, func() { action(member) })
+			if changes := countLeaderChanges() - before; changes > 2 {
+				fail("the leader has changed %d times", changes)
+			}
 		}
 	}
 	tasks := []func(){
@@ -40,6 +44,13 @@ func operate(ctx context.Context, random *rand.Rand) {
 			tasks[task]()
 		}
 	}
+}
+
+func countLeaderChanges() (count int) {
+	metrics := must(get(members[0].metricsURL() + "/metrics"))
+	_, rest, _ := strings.Cut(metrics, "\netcd_server_leader_changes_seen_total ")
+	must(fmt.Sscan(rest, &count))
+	return count
 }
 
 func renewCertificates() {

@@ -1,7 +1,8 @@
 package main
 
 // Shared machines stall now and then, and a member is right to warn of that. The test syncs a file
-// of its own, to tell these stalls from those that a member causes itself.
+// of its own, to see these stalls. It cannot tell whether a member has caused one, so it accepts
+// only a few.
 
 import (
 	"log"
@@ -17,6 +18,8 @@ const (
 	shortestStall = 75 * time.Millisecond
 	// The time after a stall in which the requests that have waited end.
 	stallAftermath = time.Second
+	// The largest share of a run in which stalls may explain warnings.
+	maxStalledShare = 0.05
 )
 
 var (
@@ -30,7 +33,8 @@ var (
 
 func recordStalls() {
 	file := must(os.Create("probe"))
-	for {
+	allowance := time.Duration(maxStalledShare * float64(*duration))
+	for allowance > 0 {
 		begun := time.Now()
 		time.Sleep(probeInterval)
 		must(file.WriteString("."))
@@ -38,8 +42,10 @@ func recordStalls() {
 		if delay := time.Since(begun) - probeInterval; delay >= shortestStall {
 			log.Printf("the machine has stalled for %v", delay.Round(time.Millisecond))
 			time.AfterFunc(stallAftermath, stalls.begin(begun))
+			allowance -= delay + stallAftermath
 		}
 	}
+	fail("the machine stalls too often to judge the warnings")
 }
 
 func isWarningOfStall(message string, from, until time.Time) bool {
