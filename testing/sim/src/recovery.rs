@@ -114,6 +114,10 @@ impl Run {
             {
                 return Ok(MemberState::Failed);
             }
+            // The power can fail in a write whose failure only the next step reports.
+            if self.disk.is_off() {
+                return Ok(MemberState::Failed);
+            }
             if self.member().reads_without_quorum() && self.member().applied().index >= last {
                 return Ok(MemberState::Running);
             }

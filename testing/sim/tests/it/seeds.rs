@@ -104,3 +104,10 @@ fn db_state_read_after_a_crash_survives_a_power_cut() {
 fn a_watcher_may_start_at_the_compacted_revision() {
     passes(408450, |report| report.watches_at_compaction);
 }
+
+#[test]
+fn the_power_may_fail_just_as_a_member_begins_to_serve() {
+    for seed in [100_428, 102_222] {
+        passes(seed, |report| report.failed_starts);
+    }
+}
