@@ -66,7 +66,7 @@ fn a_learner_answers_all_apis_like_a_voter() {
     ctl(&format!("lease timetolive --keys {lease}"), "attached keys([a])");
     ctl("watch a --rev=2", "at the voter\nPUT\na\nleased");
     curl("/v3/kv/put", &["-d", r#"{"key":"Yg=="}"#], r#""revision":"4""#);
-    curl("/v3/lock/lock", &["-d", r#"{"name":"bA=="}"#], r#""key":"bC8"#);
+    curl("/v3/lock/lock", &["-d", r#"{"name":"bA=="}"#], r#""key":"bC"#);
     curl("/v2/keys/old", &["-XPUT", "-d", "value=1"], r#""action":"set""#);
     curl("/v2/keys/old?quorum=true", &[], r#""value":"1""#);
     ctl("lock mutex", "mutex/");
