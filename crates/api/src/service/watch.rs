@@ -412,11 +412,10 @@ impl WatchSession {
         ResponseHeader { revision, ..self.services.node.header() }
     }
 
-    /// Returns the error of a stream whose history cannot be read. After this code, clients resume
-    /// their watches, as they do when such an error ends a process of etcd.
+    /// Returns the error of a stream whose history cannot be read.
     fn history_error(&self) -> Status {
         let text = self.stream.failure().map_or_else(String::new, ToString::to_string);
-        Status::new(Code::Unavailable, text)
+        Status::new(Code::Unknown, text)
     }
 }
 
