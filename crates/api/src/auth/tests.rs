@@ -122,7 +122,7 @@ impl TestMember {
         }
     }
 
-    async fn call(
+    pub(crate) async fn call(
         &self,
         caller: &Caller,
         service: &str,

@@ -412,10 +412,13 @@ impl WatchSession {
         ResponseHeader { revision, ..self.services.node.header() }
     }
 
-    /// Returns the error of a stream whose history cannot be read.
+    /// Returns the error of a stream whose history cannot be read. After this code, clients resume
+    /// their watches, as they do when such an error ends a process of etcd. They do so silently,
+    /// so the log must have the cause.
     fn history_error(&self) -> Status {
-        let text = self.stream.failure().map_or_else(String::new, ToString::to_string);
-        Status::new(Code::Unknown, text)
+        let error = self.stream.failure().map_or_else(String::new, ToString::to_string);
+        tracing::warn!(%error, remedy = "check the disk", "failed to read the events of a watch");
+        Status::new(Code::Unavailable, error)
     }
 }
 
@@ -439,5 +442,46 @@ fn watch_create(request: WatchCreateRequest) -> WatchCreate {
         progress_notify: request.progress_notify,
         watch_id: request.watch_id,
         fragment: request.fragment,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pintle_mvcc::{Event, History, HistoryError};
+
+    use super::*;
+    use crate::auth::TestMember;
+
+    struct BrokenDisk;
+
+    impl History for BrokenDisk {
+        fn current_revision(&self) -> i64 {
+            9
+        }
+
+        fn compact_revision(&self) -> i64 {
+            0
+        }
+
+        fn history(&self, _: i64, _: usize) -> Result<Vec<Event>, HistoryError> {
+            Err(HistoryError::Unreadable("input/output error".to_owned()))
+        }
+
+        fn kv_at(&self, _: &[u8], _: i64) -> Result<Option<Bytes>, HistoryError> {
+            Ok(None)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_read_error_has_the_code_after_which_clients_resume() {
+        let member = TestMember::new().await;
+        member.services.node.watch_hub().restored(Arc::new(BrokenDisk));
+        let create = WatchCreateRequest { start_revision: 2, ..Default::default() };
+        let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let end = member.call(&Caller::default(), "/etcdserverpb.Watch/", "Watch", &request).await;
+        let status = end.unwrap_err();
+        assert_eq!(status.code, Code::Unavailable);
+        assert!(status.message.ends_with("input/output error"), "{status:?}");
+        member.stop();
     }
 }
