@@ -39,7 +39,7 @@ pub(crate) fn with_tls_error_text(error: io::Error) -> io::Error {
     }
 }
 
-fn rustls_error(error: &io::Error) -> Option<&Error> {
+pub(super) fn rustls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|inner| inner.downcast_ref::<Error>())
 }
 

@@ -53,6 +53,14 @@ impl Endpoint {
         matches!(self, Self::Metrics | Self::Peer)
     }
 
+    /// A listener that turns gRPC clients away on purpose does not warn of each one.
+    fn reason_to_log(self, error: &io::Error) -> Option<String> {
+        match (self, handshake_error::rustls_error(error)) {
+            (Self::Http1Client, Some(rustls::Error::NoApplicationProtocol)) => None,
+            _ => handshake_error::describe(error),
+        }
+    }
+
     fn protocols(self) -> Vec<Vec<u8>> {
         match self {
             Self::Client => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
@@ -235,7 +243,7 @@ impl ServerTls {
         let acceptor = self.acceptor();
         let result =
             odd_server_name::accept(&acceptor.usual, &acceptor.for_odd_names, stream).await;
-        let stream = result.map_err(|error| handshake_error::describe(&error))?;
+        let stream = result.map_err(|error| self.endpoint.reason_to_log(&error))?;
         let (_, session) = stream.get_ref();
         handshake_info.server_name = session.server_name().unwrap_or_default().to_owned();
         let mut common_name = None;
@@ -372,5 +380,18 @@ fn acceptor(
 impl From<TlsError> for io::Error {
     fn from(error: TlsError) -> Self {
         io::Error::other(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_intended_refusal_of_a_grpc_client_is_silent() {
+        let reason = |endpoint: Endpoint, error| endpoint.reason_to_log(&io::Error::other(error));
+        assert_eq!(reason(Endpoint::Http1Client, rustls::Error::NoApplicationProtocol), None);
+        assert!(reason(Endpoint::Http1Client, rustls::Error::NoCertificatesPresented).is_some());
+        assert!(reason(Endpoint::Peer, rustls::Error::NoApplicationProtocol).is_some());
     }
 }
