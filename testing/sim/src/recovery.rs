@@ -116,6 +116,7 @@ impl Run {
             }
             // The power can fail in a write whose failure only the next step reports.
             if self.disk.is_off() {
+                self.report.unnoticed_power_cuts += 1;
                 return Ok(MemberState::Failed);
             }
             if self.member().reads_without_quorum() && self.member().applied().index >= last {

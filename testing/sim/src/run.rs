@@ -100,6 +100,8 @@ pub struct Report {
     pub failures: u64,
     /// Starts that failed because of another disk failure.
     pub failed_starts: u64,
+    /// Power cuts during a step of a start that still succeeded.
+    pub unnoticed_power_cuts: u64,
     /// Requests without an answer that were applied.
     pub unanswered_done: u64,
     /// Requests without an answer that were lost.
@@ -141,6 +143,7 @@ impl Report {
         self.over_quota += other.over_quota;
         self.failures += other.failures;
         self.failed_starts += other.failed_starts;
+        self.unnoticed_power_cuts += other.unnoticed_power_cuts;
         self.unanswered_done += other.unanswered_done;
         self.unanswered_lost += other.unanswered_lost;
         self.commits += other.commits;

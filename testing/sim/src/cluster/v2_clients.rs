@@ -19,7 +19,7 @@ use crate::violation::{CheckResult, Checker, ensure};
 const MAX_WALL_CLOCK_DIFFERENCE: Duration = Duration::from_secs(3);
 
 /// The number of steps of a member between two complete comparisons of its keys.
-const STEPS_PER_COMPARISON: u64 = 500;
+const STEPS_PER_COMPARISON: u64 = 125;
 
 /// The observations of all clients.
 #[derive(Debug, Default)]
