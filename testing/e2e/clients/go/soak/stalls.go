@@ -34,6 +34,7 @@ var (
 func recordStalls() {
 	file := must(os.Create("probe"))
 	allowance := time.Duration(maxStalledShare * float64(*duration))
+	var excusedUntil time.Time
 	for allowance > 0 {
 		begun := time.Now()
 		time.Sleep(probeInterval)
@@ -42,7 +43,9 @@ func recordStalls() {
 		if delay := time.Since(begun) - probeInterval; delay >= shortestStall {
 			log.Printf("the machine has stalled for %v", delay.Round(time.Millisecond))
 			time.AfterFunc(stallAftermath, stalls.begin(begun))
-			allowance -= delay + stallAftermath
+			until := time.Now().Add(stallAftermath)
+			allowance -= min(until.Sub(begun), until.Sub(excusedUntil))
+			excusedUntil = until
 		}
 	}
 	fail("the machine stalls too often to judge the warnings")
