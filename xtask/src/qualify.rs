@@ -15,6 +15,8 @@ use crate::command::{output_of, run_command};
 const CHECKS: &str = include_str!("qualify/checks.txt");
 /// The check that builds the program for the others.
 const INSTALL: &str = "install";
+/// The check that runs fewer tests at a time if anything else uses the processors.
+const CI: &str = "ci";
 const PASSED: &str = "passed";
 
 /// Runs the checks with these names, or all. Fails unless the commit has then passed all checks.
@@ -52,15 +54,15 @@ impl<'a> Qualification<'a> {
             let mut open = checks.filter(|(name, _)| is_due(name) && !self.has_passed(name));
             open.try_for_each(|(name, script)| self.run_check(name, script))
         };
-        let is_wanted = |name: &str| {
-            name != INSTALL && (names.is_empty() || names.iter().any(|wanted| wanted == name))
-        };
+        let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
+        let is_left = |name: &str| is_wanted(name) && name != CI;
         run_checks(&|name| name == INSTALL)?;
         if self.has_passed(INSTALL) {
+            run_checks(&|name| name == CI && is_wanted(name))?;
             std::thread::scope(|scope| {
                 let simulations =
-                    scope.spawn(|| run_checks(&|name| is_wanted(name) && is_simulation(name)));
-                let others = run_checks(&|name| is_wanted(name) && !is_simulation(name));
+                    scope.spawn(|| run_checks(&|name| is_left(name) && is_simulation(name)));
+                let others = run_checks(&|name| is_left(name) && !is_simulation(name));
                 others.and(simulations.join().expect("the thread does not panic"))
             })?;
         }
