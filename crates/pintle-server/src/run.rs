@@ -227,7 +227,7 @@ async fn serve(
     running: &Running,
     services: &Services,
     server: &Server,
-    mut healer: Option<(&mut Healer, &pintle_peer::Dialer)>,
+    healer: Option<(&mut Healer, &pintle_peer::Dialer)>,
     Owner { phase, stop }: &mut Owner,
 ) -> Result<End, Error> {
     let mut failure = running.failure();
@@ -238,23 +238,26 @@ async fn serve(
     let quotas = async { Some(quota_file.as_mut()?.watch(services).await) };
     let ready = async {
         join(config, running).await?;
-        services.announce();
-        healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
-        listeners.serve_clients(server).map_err(as_kind(Error::Listen))?;
-        #[cfg(feature = "console")]
-        crate::console_thread::log_addresses(config, &listeners.urls);
-        let healing = async {
+        let mut serve_clients = || {
+            services.announce();
+            listeners.serve_clients(server).map_err(as_kind(Error::Listen))?;
+            #[cfg(feature = "console")]
+            crate::console_thread::log_addresses(config, &listeners.urls);
+            Ok(())
+        };
+        let serving = async {
             let Some((healer, dialer)) = healer else {
+                serve_clients()?;
                 phase.send_replace(Phase::Ready);
                 return std::future::pending().await;
             };
-            healer.settle(config, dialer, running.node()).await?;
+            healer.serve_and_settle(config, dialer, running.node(), serve_clients).await?;
             phase.send_replace(Phase::Ready);
             Ok(healer.watch(config, dialer, running.node()).await)
         };
         tokio::select! {
             biased;
-            Err(fatal) = healing => Err(Error::from_fatal(&fatal)),
+            Err(error) = serving => Err(error),
             never = warn_of_founder_options(config, running) => match never {},
             () = running.watch() => Ok(End::Stop(StopReason::Requested)),
         }

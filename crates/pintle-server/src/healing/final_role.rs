@@ -1,5 +1,8 @@
 //! The end of a join, while the member runs: its promotion, and the alarms of its old id.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use pintle_config::MemberConfig;
 use pintle_node::rejoin::Promotion;
 use pintle_node::{Fatal, MemberId, Node};
@@ -9,14 +12,44 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::questions::Questions;
 use super::{Healer, SHORT_PAUSE, WaitLog, own_list};
+use crate::Error;
 
 /// How often the hashes are compared before a `CORRUPT` alarm is left to the operator. A voter may
 /// miss a request while it restarts.
 const MOST_COMPARISONS: u32 = 5;
+/// How long a replaced voter keeps its clients away. A promotion that takes longer is stuck, and
+/// `diagnose` needs the client URLs to find the reason.
+const PROMOTION_TIME: Duration = Duration::from_secs(15);
 
 impl Healer {
-    /// Waits until a member that serves clients has its final role.
-    pub(crate) async fn settle(
+    /// Lets the member serve clients, and waits until it has its final role.
+    ///
+    /// A replaced voter first gets its vote back. Its clients would take the refusals of a learner
+    /// as final, and give up their watches.
+    pub(crate) async fn serve_and_settle(
+        &mut self,
+        config: &MemberConfig,
+        dialer: &Dialer,
+        node: &Node,
+        serve_clients: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let keeps_clients_away = self.rejoin.was_voter() && node.status().refuses_clients();
+        let room = self.waiting_room.take();
+        let mut settling = pin!(self.settle(config, dialer, node));
+        let early_result = match keeps_clients_away {
+            true => timeout(PROMOTION_TIME, &mut settling).await.ok(),
+            false => None,
+        };
+        drop(room);
+        serve_clients()?;
+        let result = match early_result {
+            Some(result) => result,
+            None => settling.await,
+        };
+        result.map_err(|fatal| Error::from_fatal(&fatal))
+    }
+
+    async fn settle(
         &mut self,
         config: &MemberConfig,
         dialer: &Dialer,

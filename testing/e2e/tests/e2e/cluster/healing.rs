@@ -6,7 +6,7 @@
 use pintle_e2e::{ClientOptions, Cluster, Files, Server};
 use pintle_env::{Clock as _, RealClock};
 use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
-use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, HashRequest, PutRequest};
+use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, HashRequest, PutRequest, StatusRequest};
 
 use super::FLAGS;
 use super::sick_disks::{metric, wait_for_metric};
@@ -74,6 +74,31 @@ fn all_members_are_wiped_in_turn_under_load() {
     }
     let report = client.finish().unwrap();
     assert!(report.lost_writes.is_empty(), "{report:?}");
+    assert_whole(&cluster);
+}
+
+#[test]
+fn the_clients_of_a_wiped_voter_never_meet_a_learner() {
+    let mut cluster = start("no-refusal", 3, &[AT_ONCE]);
+    cluster.restart_empty(0).unwrap();
+    let served = pintle_e2e::wait_until(TIMEOUT, || {
+        let reply = cluster.call(0, &PutRequest { key: "key".into(), ..Default::default() });
+        assert!(!format!("{reply:?}").contains("not supported for learner"));
+        reply.ok()
+    });
+    assert!(served.is_some(), "{}", cluster.member(0).log_tail());
+}
+
+#[test]
+fn a_wiped_voter_whose_promotion_is_stuck_reports_its_status() {
+    let mut cluster = start("stuck", 3, &[AT_ONCE]);
+    let published = |cluster: &Cluster| cluster.member(0).log().matches("published local").count();
+    let before = published(&cluster);
+    cluster.restart_empty(0).unwrap();
+    pintle_e2e::wait_until(TIMEOUT, || (published(&cluster) > before).then_some(())).unwrap();
+    cluster.isolate(0);
+    assert!(cluster.call_until_ok(0, &StatusRequest {}).unwrap().is_learner);
+    cluster.heal();
     assert_whole(&cluster);
 }
 
