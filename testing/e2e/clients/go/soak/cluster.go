@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -30,6 +31,8 @@ type member struct {
 	name, address string
 	isLearner     bool
 	process       *exec.Cmd
+	// The test's own syncs since this process has started.
+	probes, slowProbes atomic.Int64
 }
 
 // The first member is never restarted after the upgrade.
@@ -143,6 +146,8 @@ func (m *member) start(program, cluster string) {
 			--backup-verify-interval=%s --backup-retention=%s`,
 			backupURL, backupKey, baseInterval, 4*baseInterval, 28*baseInterval)
 	}
+	m.probes.Store(0)
+	m.slowProbes.Store(0)
 	m.process = spawn(m.name, program, append(strings.Fields(flags), cluster)...)
 }
 

@@ -20,6 +20,9 @@ const (
 	stallAftermath = time.Second
 	// The largest share of a run in which stalls may explain warnings.
 	maxStalledShare = 0.05
+	// Diagnose warns if 1% of a member's syncs have taken longer. The probes miss some of those.
+	slowSync      = 16 * time.Millisecond
+	slowSyncShare = 0.005
 )
 
 var (
@@ -39,7 +42,14 @@ func recordStalls() {
 		begun := time.Now()
 		time.Sleep(probeInterval)
 		must(file.WriteString("."))
+		written := time.Now()
 		check(file.Sync())
+		for _, member := range members {
+			member.probes.Add(1)
+			if time.Since(written) > slowSync {
+				member.slowProbes.Add(1)
+			}
+		}
 		if delay := time.Since(begun) - probeInterval; delay >= shortestStall {
 			log.Printf("the machine has stalled for %v", delay.Round(time.Millisecond))
 			time.AfterFunc(stallAftermath, stalls.begin(begun))
@@ -54,4 +64,12 @@ func recordStalls() {
 func isWarningOfStall(message string, from, until time.Time) bool {
 	isInMessage := func(text string) bool { return strings.Contains(message, text) }
 	return slices.ContainsFunc(warningsOfStalls, isInMessage) && stalls.overlap(from, until)
+}
+
+// isWarningOfSlowDisk returns whether diagnose reports slow syncs that the probes have seen too.
+func isWarningOfSlowDisk(message string) bool {
+	return slices.ContainsFunc(members, func(m *member) bool {
+		return strings.Contains(message, m.url()+") has a slow disk: 1% of the syncs") &&
+			float64(m.slowProbes.Load()) > slowSyncShare*float64(m.probes.Load())
+	})
 }

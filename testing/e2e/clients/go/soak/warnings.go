@@ -124,7 +124,11 @@ func checkDiagnosis(output string, err error, begun time.Time) {
 	for line := range strings.Lines(output) {
 		// Like the alert, this warning looks back. checkLogs finds elections that have no cause.
 		isOfOperator := strings.Contains(line, "changes of the leader")
-		if strings.HasPrefix(line, "warning: ") && !isOfOperator && !isWarningOfStall(line, begun, time.Now()) {
+		switch {
+		case !strings.HasPrefix(line, "warning: ") || isOfOperator:
+		case isWarningOfStall(line, begun, time.Now()) || isWarningOfSlowDisk(line):
+			log.Printf("the machine explains this %s", line)
+		default:
 			fail("diagnose: %s", line)
 		}
 	}
