@@ -1,6 +1,5 @@
 //! The end of a join, while the member runs: its promotion, and the alarms of its old id.
 
-use std::pin::pin;
 use std::time::Duration;
 
 use pintle_config::MemberConfig;
@@ -33,20 +32,20 @@ impl Healer {
         node: &Node,
         serve_clients: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let keeps_clients_away = self.rejoin.was_voter() && node.status().refuses_clients();
-        let room = self.waiting_room.take();
-        let mut settling = pin!(self.settle(config, dialer, node));
-        let early_result = match keeps_clients_away {
-            true => timeout(PROMOTION_TIME, &mut settling).await.ok(),
-            false => None,
+        let (was_voter, room) = (self.rejoin.was_voter(), self.waiting_room.take());
+        let settling = async {
+            self.settle(config, dialer, node).await.map_err(|fatal| Error::from_fatal(&fatal))
         };
-        drop(room);
-        serve_clients()?;
-        let result = match early_result {
-            Some(result) => result,
-            None => settling.await,
+        let serving = async {
+            let deadline = Instant::now() + PROMOTION_TIME;
+            // The pause is short, because `/readyz` at the metrics URLs passes with the promotion.
+            while was_voter && node.status().refuses_clients() && Instant::now() < deadline {
+                sleep(Duration::from_millis(1)).await;
+            }
+            drop(room);
+            serve_clients()
         };
-        result.map_err(|fatal| Error::from_fatal(&fatal))
+        tokio::try_join!(biased; serving, settling).map(drop)
     }
 
     async fn settle(

@@ -92,10 +92,8 @@ fn the_clients_of_a_wiped_voter_never_meet_a_learner() {
 #[test]
 fn a_wiped_voter_whose_promotion_is_stuck_reports_its_status() {
     let mut cluster = start("stuck", 3, &[AT_ONCE]);
-    let published = |cluster: &Cluster| cluster.member(0).log().matches("published local").count();
-    let before = published(&cluster);
     cluster.restart_empty(0).unwrap();
-    pintle_e2e::wait_until(TIMEOUT, || (published(&cluster) > before).then_some(())).unwrap();
+    wait_for_log(&cluster, 0, "published local member");
     cluster.isolate(0);
     assert!(cluster.call_until_ok(0, &StatusRequest {}).unwrap().is_learner);
     cluster.heal();
