@@ -131,6 +131,10 @@ pub(crate) fn normalize(value: &mut Value) {
             for name in ["dbSize", "dbSizeInUse", "storageVersion"] {
                 fields.remove(name);
             }
+            // Only etcd logs a grant without a permission. `differential` compares the logs.
+            for name in ["raftIndex", "raftAppliedIndex"] {
+                fields.entry(name).and_modify(|index| *index = index.is_string().into());
+            }
             let seconds = |name: &str| fields.get(name)?.as_str()?.parse::<i64>().ok();
             if let (Some(granted), Some(left)) = (seconds("grantedTTL"), seconds("TTL"))
                 && (0..30).contains(&(granted - left))
