@@ -59,6 +59,8 @@ pub(crate) const NOT_PRIMARY: Status = status(Code::Unknown, "not a primary less
 pub(crate) const UNHEALTHY: Status = status(Code::Unavailable, "etcdserver: unhealthy cluster");
 pub(crate) const NOT_FOR_LEARNERS: Status =
     status(Code::FailedPrecondition, "etcdserver: rpc not supported for learner");
+pub(crate) const NOT_YET_PROMOTED: Status =
+    status(Code::Unavailable, "etcdserver: rpc not supported for learner");
 pub(crate) const MEMBER_BAD_URLS: Status =
     status(Code::InvalidArgument, "etcdserver: given member URLs are invalid");
 pub(crate) const NOT_ENOUGH_STARTED: Status =

@@ -191,6 +191,11 @@ impl<'a> Status<'a> {
         self.is_learner() && !self.context.limits.learner_serves_clients
     }
 
+    /// Returns whether this learner is about to ask for its promotion.
+    pub fn wants_vote(self) -> bool {
+        self.context.member_status.wants_vote.is_set()
+    }
+
     /// Tells the other members whether this learner is about to ask for its promotion.
     pub fn set_wants_vote(self, wants_vote: bool) {
         self.context.member_status.wants_vote.set(wants_vote);

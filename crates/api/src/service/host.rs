@@ -185,7 +185,12 @@ impl Host for Services {
         request: Option<&Bytes>,
     ) -> Result<(), Status> {
         if self.node.status().refuses_clients() && !rpc.is_served_by_learner(request) {
-            return Err(error::NOT_FOR_LEARNERS);
+            // The Go client repeats a unary call elsewhere after `FailedPrecondition`, but a watch
+            // only after `Unavailable`.
+            return Err(match rpc.kind {
+                Kind::Bidi(_) if self.node.status().wants_vote() => error::NOT_YET_PROMOTED,
+                _ => error::NOT_FOR_LEARNERS,
+            });
         }
         let label = if matches!(rpc.kind, Kind::Unary(_)) { "unary" } else { "stream" };
         self.client_metrics.count(label, caller.api_version.as_deref());

@@ -16,15 +16,15 @@ use crate::Error;
 /// How often the hashes are compared before a `CORRUPT` alarm is left to the operator. A voter may
 /// miss a request while it restarts.
 const MOST_COMPARISONS: u32 = 5;
-/// How long a replaced voter keeps its clients away. A promotion that takes longer is stuck, and
-/// `diagnose` needs the client URLs to find the reason.
+/// The longest time for which a replaced voter keeps its clients away. A promotion that takes
+/// longer is stuck, and `diagnose` needs the client URLs to find the reason.
 const PROMOTION_TIME: Duration = Duration::from_secs(15);
 
 impl Healer {
     /// Lets the member serve clients, and waits until it has its final role.
     ///
-    /// A replaced voter first gets its vote back. Its clients would take the refusals of a learner
-    /// as final, and give up their watches.
+    /// A replaced voter first gets its vote back. Many clients would take the refusals of a learner
+    /// as final.
     pub(crate) async fn serve_and_settle(
         &mut self,
         config: &MemberConfig,
@@ -33,6 +33,9 @@ impl Healer {
         serve_clients: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
         let (was_voter, room) = (self.rejoin.was_voter(), self.waiting_room.take());
+        // This comes before the first client, because it decides how a learner refuses streams.
+        let should_vote = config.healing.auto_promote || was_voter;
+        node.status().set_wants_vote(should_vote && node.status().is_learner());
         let settling = async {
             self.settle(config, dialer, node).await.map_err(|fatal| Error::from_fatal(&fatal))
         };
@@ -58,9 +61,8 @@ impl Healer {
         if config.healing.rejoin.is_automatic {
             self.metrics.register(node);
         }
-        let wants_vote = config.healing.auto_promote || self.rejoin.was_voter();
-        if wants_vote && node.status().is_learner() {
-            node.status().set_wants_vote(true);
+        let wants_vote = node.status().wants_vote();
+        if wants_vote {
             self.get_promoted(config, dialer, node).await;
             node.status().set_wants_vote(false);
             self.admin.disconnect();

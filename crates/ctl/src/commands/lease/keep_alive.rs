@@ -72,6 +72,8 @@ pub(super) async fn once(
                 let message = "etcdserver: requested lease not found".to_owned();
                 return Err(CallError::Status { code: Code::NotFound, message });
             }
+            // The client has already tried its other endpoints.
+            Err(error) if error.is_from_learner() => return Err(error),
             Err(
                 CallError::Lost(_)
                 | CallError::Status { code: Code::Internal | Code::Unavailable, .. },

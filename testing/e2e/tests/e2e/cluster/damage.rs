@@ -41,7 +41,7 @@ fn get() -> RangeRequest {
     RangeRequest { key: "key".into(), ..RangeRequest::default() }
 }
 
-fn pintle(cluster: &Cluster, arguments: &[&str]) -> CommandOutput {
+pub(super) fn pintle(cluster: &Cluster, arguments: &[&str]) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
     pintle_e2e::run(command.args(arguments), "", cluster.temp_dir().path()).unwrap()
 }

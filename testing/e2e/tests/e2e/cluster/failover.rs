@@ -184,7 +184,7 @@ fn a_put_that_requires_a_leader_is_refused_when_the_election_has_failed() {
     assert_eq!(refused.unwrap_err().message, "etcdserver: no leader", "it must not time out");
 }
 
-fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
+pub(super) fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
     let address = cluster.member(at).address();
     cluster.runtime().block_on(async {
         let grpc = GrpcClient::connect(address).await.unwrap();

@@ -9,6 +9,8 @@ use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, HashRequest, PutRequest, StatusRequest};
 
 use super::FLAGS;
+use super::damage::pintle;
+use super::failover::watch_requiring_leader;
 use super::sick_disks::{metric, wait_for_metric};
 use crate::timing::TIMEOUT;
 use crate::verdicts::assert_warning;
@@ -90,12 +92,21 @@ fn the_clients_of_a_wiped_voter_never_meet_a_learner() {
 }
 
 #[test]
-fn a_wiped_voter_whose_promotion_is_stuck_reports_its_status() {
+fn a_wiped_voter_whose_promotion_is_stuck_reports_its_status_and_lets_clients_retry() {
     let mut cluster = start("stuck", 3, &[AT_ONCE]);
     cluster.restart_empty(0).unwrap();
     wait_for_log(&cluster, 0, "published local member");
     cluster.isolate(0);
     assert!(cluster.call_until_ok(0, &StatusRequest {}).unwrap().is_learner);
+    // The Go client needs these codes to try another member.
+    let (failed_precondition, unavailable) = (9, 14);
+    let put = cluster.call(0, &PutRequest { key: "key".into(), ..Default::default() }).unwrap_err();
+    let watch = watch_requiring_leader(&cluster, 0).unwrap_err();
+    assert_eq!((put.code, watch.code), (failed_precondition, unavailable));
+    assert_eq!([put.message, watch.message], ["etcdserver: rpc not supported for learner"; 2]);
+    let endpoint = format!("--endpoints={}", cluster.member(0).endpoint());
+    let renewal = pintle(&cluster, &["ctl", &endpoint, "lease", "keep-alive", "--once", "1"]);
+    assert!(renewal.stderr.contains("not supported for learner"), "{}", renewal.stderr);
     cluster.heal();
     assert_whole(&cluster);
 }
