@@ -6,7 +6,11 @@ const MAX_DIGITS: i64 = 20;
 /// Returns the longest prefix of a text that may be a number.
 pub(super) fn prefix(text: &str) -> &[u8] {
     let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-._".contains(byte);
-    let end = text.as_bytes().iter().position(|byte| !is_part(byte)).unwrap_or(text.len());
+    let end = match text.as_bytes().iter().position(|byte| !is_part(byte)) {
+        // Go ignores an `e` without digits if other text follows it.
+        Some(end) => text.find(['e', 'E']).filter(|at| at + 1 == end).unwrap_or(end),
+        None => text.len(),
+    };
     text.as_bytes().get(..end).unwrap_or_default()
 }
 
@@ -91,6 +95,15 @@ fn digits(text: &str) -> (&str, &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_exponent_is_ignored_only_before_other_text() {
+        for (text, number) in
+            [("20e,1", Some("20")), ("20e", None), ("2e1e,", None), ("2e-,", None)]
+        {
+            assert_eq!(parse_integer(prefix(text)).as_deref(), number, "{text}");
+        }
+    }
 
     #[test]
     fn parses_integers_in_all_json_forms() {
