@@ -200,6 +200,8 @@ impl RequestGenerator {
         let node = &body["node"];
         if let (Some(key), Some(modified_index)) =
             (node["key"].as_str(), node["modifiedIndex"].as_u64())
+            // Only pintle finds a key that is not UTF-8 under the name that a reply gives it.
+            && !key.contains(char::REPLACEMENT_CHARACTER)
         {
             let value = node["value"].as_str().unwrap_or_default().to_owned();
             self.seen.push(SeenNode { key: key.to_owned(), value, modified_index });
