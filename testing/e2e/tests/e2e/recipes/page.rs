@@ -131,10 +131,17 @@ fn wait_for(shell: &RunningCommand, expected: &[String]) {
 
 /// Returns the lines that are not empty, without the IDs of leases.
 fn mask(text: &str) -> Vec<String> {
-    let is_id = |word: &str| word.len() == 16 && word.bytes().all(|b| b.is_ascii_hexdigit());
+    // Keys have the ID without leading zeros. Its first four digits depend on the member.
+    let is_id =
+        |word: &str| matches!(word.len(), 12..=16) && word.bytes().all(|b| b.is_ascii_hexdigit());
     let mask_line = |line: &str| {
         let words = line.split(['/', ' ']).map(|word| if is_id(word) { "ID" } else { word });
         words.collect::<Vec<_>>().join(" ")
     };
     text.lines().filter(|line| !line.is_empty()).map(mask_line).collect()
+}
+
+#[test]
+fn a_lease_id_with_a_leading_zero_is_masked() {
+    assert_eq!(mask("leaders/fb3a2cfef516001 12"), ["leaders ID 12"]);
 }
