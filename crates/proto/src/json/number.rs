@@ -7,7 +7,7 @@ const MAX_DIGITS: i64 = 20;
 pub(super) fn prefix(text: &str) -> &[u8] {
     let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-._".contains(byte);
     let end = match text.as_bytes().iter().position(|byte| !is_part(byte)) {
-        // Go ignores an `e` without digits if other text follows it.
+        // Go's `protojson` 1.36.11 ignores an `e` without digits if other text follows it.
         Some(end) => text.find(['e', 'E']).filter(|at| at + 1 == end).unwrap_or(end),
         None => text.len(),
     };

@@ -173,9 +173,9 @@ impl Reader<'_> {
     }
 }
 
-/// Parses an integer from a number, or from the start of a string. Like Go's `protojson`, it
-/// ignores other text after the number in a string, but not white space or characters that can be
-/// part of a number.
+/// Parses an integer from a number, or from the start of a string. Like Go's `protojson` 1.36.11,
+/// it ignores other text after the number in a string, but not white space or characters that can
+/// be part of a number.
 fn integer<N: std::str::FromStr>(token: &Token<'_>) -> Option<N> {
     let digits = match &token.kind {
         TokenKind::Number => number::parse_integer(token.raw)?,

@@ -128,7 +128,8 @@ impl JsonRequestGenerator {
         match self.random.below(10) {
             // A lease request stays valid: without its ID, the server would assign a random one.
             _ if matches!(request, Request::LeaseGrant(_)) => {}
-            // If this lost its order or its filter, etcd would apply the limit before it sorts.
+            // A sorted range with a limit stays unchanged. Without its order or its filter, etcd
+            // would apply the limit before it sorts.
             _ if text.contains("sort_target") && text.contains("limit") => {}
             0..4 => {}
             4..7 => text = self.respelled(&text),
