@@ -75,6 +75,12 @@ pub(crate) fn post(rpc: &str, message: &[u8]) -> HttpRequest {
     HttpRequest::new(format!("/v3/{}", paths_of(rpc)[0]), json_of(rpc, message))
 }
 
+/// Returns whether a request has a range that is sorted by something other than the key.
+pub(super) fn has_sort_target(request: &Request) -> bool {
+    let (rpc, wire) = request.encode();
+    json_of(rpc, &wire).contains("sort_target")
+}
+
 /// Texts that are inserted into corrupted requests.
 const FRAGMENTS: [&str; 24] = [
     "{",
@@ -130,7 +136,9 @@ impl JsonRequestGenerator {
             _ if matches!(request, Request::LeaseGrant(_)) => {}
             // A sorted range with a limit stays unchanged. Without its order or its filter, etcd
             // would apply the limit before it sorts.
-            _ if text.contains("sort_target") && text.contains("limit") => {}
+            _ if has_sort_target(&request) && text.contains("limit") => {}
+            // Without `physical`, the next hash would depend on how far the compaction has come.
+            _ if matches!(&request, Request::Compact(compaction) if compaction.physical) => {}
             0..4 => {}
             4..7 => text = self.respelled(&text),
             _ => {

@@ -200,8 +200,6 @@ impl RequestGenerator {
         let node = &body["node"];
         if let (Some(key), Some(modified_index)) =
             (node["key"].as_str(), node["modifiedIndex"].as_u64())
-            // Only pintle finds a key that is not UTF-8 under the name that a reply gives it.
-            && !key.contains(char::REPLACEMENT_CHARACTER)
         {
             let value = node["value"].as_str().unwrap_or_default().to_owned();
             self.seen.push(SeenNode { key: key.to_owned(), value, modified_index });
@@ -390,7 +388,11 @@ impl RequestGenerator {
         if is_odd {
             let after_prefix = "/v2/keys".len();
             let at = after_prefix + self.random.index(path.len() - after_prefix + 1);
-            path.insert_str(at, self.pick(&FRAGMENTS));
+            let odd_path = [&path[..at], self.pick(&FRAGMENTS), &path[at..]].concat();
+            // pintle replaces the bytes of a key that are not UTF-8, and etcd keeps them.
+            if String::from_utf8(pintle_urltext::unescape_valid(&odd_path)).is_ok() {
+                path = odd_path;
+            }
         }
         let is_watch = method == "GET" && parameters.iter().any(|(name, _)| *name == "wait");
         let in_body = method == "PUT" || method == "POST" || self.random.chance(1, 30);
