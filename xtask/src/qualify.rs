@@ -17,6 +17,8 @@ const CHECKS: &str = include_str!("qualify/checks.txt");
 const INSTALL: &str = "install";
 /// The check that runs fewer tests at a time if anything else uses the processors.
 const CI: &str = "ci";
+/// The checks that judge rates or latencies, which other work on the machine would distort.
+const TIMED: [&str; 2] = ["robustness", "soak"];
 const PASSED: &str = "passed";
 
 /// Runs the checks with these names, or all. Fails unless the commit has then passed all checks.
@@ -55,7 +57,7 @@ impl<'a> Qualification<'a> {
             open.try_for_each(|(name, script)| self.run_check(name, script))
         };
         let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
-        let is_left = |name: &str| is_wanted(name) && name != CI;
+        let is_left = |name: &str| is_wanted(name) && name != CI && !TIMED.contains(&name);
         run_checks(&|name| name == INSTALL)?;
         if self.has_passed(INSTALL) {
             run_checks(&|name| name == CI && is_wanted(name))?;
@@ -65,6 +67,7 @@ impl<'a> Qualification<'a> {
                 let others = run_checks(&|name| is_left(name) && !is_simulation(name));
                 others.and(simulations.join().expect("the thread does not panic"))
             })?;
+            run_checks(&|name| TIMED.contains(&name) && is_wanted(name))?;
         }
         let report = self.report();
         fs::write(self.dir.join("report.md"), &report)?;
