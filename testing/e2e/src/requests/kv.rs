@@ -6,9 +6,9 @@ use bytes::Bytes;
 use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pintle_proto::etcdserverpb::range_request::SortTarget;
 use pintle_proto::etcdserverpb::{
-    CompactionRequest, Compare, DeleteRangeRequest, LeaseLeasesResponse, LeaseTimeToLiveResponse,
-    PutRequest, RangeRequest, RangeResponse, RequestOp, StatusResponse, TxnRequest, TxnResponse,
-    request_op, response_op,
+    AlarmResponse, CompactionRequest, Compare, DeleteRangeRequest, LeaseLeasesResponse,
+    LeaseTimeToLiveResponse, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusResponse,
+    TxnRequest, TxnResponse, request_op, response_op,
 };
 
 use super::RequestGenerator;
@@ -55,6 +55,8 @@ pub(super) fn normalize(reply: &mut dyn Any) {
         reply.keys.sort();
     } else if let Some(reply) = reply.downcast_mut::<LeaseLeasesResponse>() {
         reply.leases.sort_by_key(|lease| lease.id);
+    } else if let Some(reply) = reply.downcast_mut::<AlarmResponse>() {
+        reply.alarms.sort_by_key(|alarm| (alarm.member_id, alarm.alarm));
     } else if let Some(reply) = reply.downcast_mut::<StatusResponse>() {
         (reply.db_size, reply.db_size_in_use) = (0, 0);
         // It can take four seconds until it equals the cluster version.
@@ -63,6 +65,7 @@ pub(super) fn normalize(reply: &mut dyn Any) {
         for error in &mut reply.errors {
             *error = error.replace("  ", " ");
         }
+        reply.errors.sort();
     }
 }
 
