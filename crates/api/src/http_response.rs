@@ -1,7 +1,7 @@
 //! Responses of plain HTTP.
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
+use http::header::{CONNECTION, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 
 /// The content type of plain text.
@@ -13,6 +13,13 @@ const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
 pub fn text_response(code: StatusCode, text: impl Into<Bytes>) -> Response<Bytes> {
     let mut response = typed_response(code, TEXT, text);
     response.headers_mut().insert(NOSNIFF, HeaderValue::from_static("nosniff"));
+    response
+}
+
+/// Returns the response of Go's server to a request that it cannot parse.
+pub(crate) fn bad_request() -> Response<Bytes> {
+    let mut response = typed_response(StatusCode::BAD_REQUEST, TEXT, "400 Bad Request");
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use http::header::{ALLOW, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, request};
 use pintle_node::Node;
+use pintle_urltext::{DecodedByte, percent_decode};
 use prometheus::Registry;
 
 pub use access::Access;
@@ -31,7 +32,7 @@ use routes::{Handler, Route};
 use crate::connection_info::ListenerKind;
 use crate::gateway::{self, GatewayHost};
 use crate::http_body::{HttpBody, Request};
-use crate::http_response::{text_response, typed_response};
+use crate::http_response::{bad_request, text_response, typed_response};
 use crate::limits::Limits;
 use crate::v2::V2Api;
 
@@ -77,6 +78,10 @@ pub(crate) async fn answer(
     listener: ListenerKind,
     request: Request,
 ) -> Response<HttpBody> {
+    let path = request.parts.uri.path().as_bytes();
+    if percent_decode(path).any(|byte| matches!(byte, DecodedByte::Invalid(_))) {
+        return HttpBody::whole(bad_request());
+    }
     if !matches!(listener, ListenerKind::Everything | ListenerKind::Http) {
         let route = routes::find(router, listener, request.parts.uri.path());
         return respond(router, host, route, request).await;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use http::header::CONNECTION;
 use http::{HeaderName, HeaderValue, Method, Request, Response, request};
 use pintle_http2::Head;
@@ -10,6 +9,7 @@ use pintle_http2::Head;
 use crate::connection_info::ConnectionInfo;
 use crate::host::Host;
 use crate::http_body::{self, HttpBody, RequestBody};
+use crate::http_response::bad_request;
 use crate::rpc::BoxFuture;
 
 /// Responds to a request; an invalid one gets the status 400.
@@ -46,12 +46,6 @@ fn parts(head: &Head) -> Option<request::Parts> {
     Some(request.into_parts().0)
 }
 
-fn bad_request() -> Response<Bytes> {
-    let mut response = Response::new(Bytes::from_static(b"400 Bad Request"));
-    *response.status_mut() = http::StatusCode::BAD_REQUEST;
-    response
-}
-
 /// Returns the header block of a response.
 pub(super) fn block(response: &Response<HttpBody>) -> Vec<u8> {
     let mut block = Vec::new();
@@ -68,6 +62,8 @@ pub(super) fn block(response: &Response<HttpBody>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     #[test]

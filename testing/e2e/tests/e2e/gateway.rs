@@ -119,6 +119,7 @@ fn other_paths_methods_and_headers_get_the_same_answer() {
         "/v3/kv/range/",
         "/v3/kv/range?key=Zm9v",
         "/v3/kv/%72ange",
+        "/v3/kv/%zzange",
         "/v3/kv//range",
         "/v3/./kv/range?x=%2f",
         "/v3/kv/nothing/../range",

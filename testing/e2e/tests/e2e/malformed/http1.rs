@@ -7,7 +7,7 @@ use super::{record_others_are_served, wait_for_later_answers};
 use crate::comparison::{Session, compare_servers_except};
 
 /// Cases in which etcd behaves differently.
-const DIFFERENT: [&str; 16] = [
+const DIFFERENT: [&str; 15] = [
     // etcd does not answer a first line that is not HTTP/1; pintle answers 400.
     "zeros",
     "HTTP/0.9",
@@ -19,7 +19,6 @@ const DIFFERENT: [&str; 16] = [
     "no host",
     "two hosts",
     "a relative path",
-    "a broken escape",
     "HTTP/1.2",
     // etcd answers 501, pintle 400.
     "an unknown coding",

@@ -50,12 +50,8 @@ impl ComparableReply {
     /// `names` are texts of one server, such as an id or an address, with common names for them.
     pub(super) fn new(reply: &Reply, names: &[(String, String)], is_statistic: bool) -> Self {
         let mut headers = Vec::new();
-        // Go's server rejects such a request before etcd can add the headers of CORS.
-        let is_malformed = reply.status == 400 && reply.header("connection") == Some("close");
         for (name, value) in &reply.headers {
-            if IGNORED_HEADERS.contains(&name.as_str())
-                || is_malformed && name.starts_with("access-control")
-            {
+            if IGNORED_HEADERS.contains(&name.as_str()) {
                 continue;
             }
             let is_number = value.parse::<u64>().is_ok();
@@ -145,8 +141,10 @@ fn split_array(text: &str) -> (Vec<&str>, &str) {
 
 /// Replaces numbers, times and durations in JSON, and removes rates, since 0 is omitted.
 fn without_numbers(text: &str) -> String {
-    let is_rate = |part: &&str| !part.contains("Rate\":");
-    let parts = text.split(',').filter(is_rate).map(|part| match part.rsplit_once(':') {
+    let parts = text.split(',').map(|part| match part.rsplit_once(':') {
+        Some((name, value)) if name.ends_with("Rate\"") => {
+            value.trim_start_matches(|c| c != '}').to_owned()
+        }
         Some((name, value)) => {
             let is_number = value.trim_matches('"').starts_with(|c: char| c.is_ascii_digit());
             // The colons within a time are behind its first digits.
@@ -156,7 +154,7 @@ fn without_numbers(text: &str) -> String {
         }
         None => part.to_owned(),
     });
-    parts.collect::<Vec<_>>().join(",")
+    parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",").replace(",}", "}")
 }
 
 #[test]
@@ -175,4 +173,5 @@ fn replies_are_normalized() {
     let text =
         r#"{"id":"a","startTime":"2026-12-23T12:46:17Z","x":{"uptime":"1.4s"},"aRate":1,"n":0}"#;
     assert_eq!(without_numbers(text), r#"{"id":"a","startTime":#,"x":{"uptime":#},"n":#}"#);
+    assert_eq!(without_numbers(r#"{"n":0,"aRate":1,"bRate":2.5}"#), r#"{"n":#}"#);
 }
