@@ -108,14 +108,24 @@ impl Routes<'_> {
                 return Err(ambiguous(Point::Time(time), &[newest, other]));
             }
         }
-        let mut current = Vec::new();
-        for route in &spanning {
-            current.extend((time <= self.last_current_point(route)?.time).then_some(*route));
-        }
+        let current = self.current_routes(&spanning, time)?;
         if current.is_empty() {
             return Err(Error::Behind { time, nearest: self.last_current_point(newest)? });
         }
         self.furthest_plan(&current, time).map(Some)
+    }
+
+    /// Returns the routes that lead to all entries which a witness had at a time.
+    fn current_routes<'r>(
+        &self,
+        routes: &[&'r Route],
+        time: UnixMillis,
+    ) -> Result<Vec<&'r Route>, Error> {
+        let mut current = Vec::new();
+        for route in routes {
+            current.extend((time <= self.last_current_point(route)?.time).then_some(*route));
+        }
+        Ok(current)
     }
 
     /// Like [`Routes::plan_time`] for a user who has chosen no run. It takes no route of a cluster
@@ -130,12 +140,14 @@ impl Routes<'_> {
             routes.iter().filter(|other| other.spans(time) && !ended.contains(&other.history));
         let (skipping, certain): (Vec<&Route>, Vec<_>) =
             spanning.partition(|other| self.skips(other, time));
-        match skipping.last() {
-            Some(route) if certain.is_empty() => {
-                Err(Error::SkippedTime { time, run: route.last_run() })
+        if !skipping.is_empty() && self.current_routes(&certain, time)?.is_empty() {
+            // `ranges` lists the time for these routes, so the error must name one of them.
+            let listed = self.current_routes(&skipping, time)?;
+            if let Some(route) = listed.last().or(skipping.last().filter(|_| certain.is_empty())) {
+                return Err(Error::SkippedTime { time, run: route.last_run() });
             }
-            _ => self.plan_time(&certain, time),
         }
+        self.plan_time(&certain, time)
     }
 
     /// Returns whether a route has neither an upload nor a readable entry for a long while around a

@@ -96,6 +96,30 @@ fn a_time_is_listed_only_if_the_entries_of_all_members_can_be_restored() {
 }
 
 #[test]
+fn a_time_that_only_a_run_with_a_pause_has_names_that_run_and_not_a_member_that_was_behind() {
+    let mut place = Place::new();
+    let (mut current, mut behind) = (place.start(1, 1), place.start(1, 1));
+    let mut paused = Place::new().start(1, 1);
+    paused.put(20);
+    paused.clock = place.clock.clone();
+    place.restart(&mut paused, 1);
+    current.write_each_second(4);
+    let point = Point::Time(place.now());
+    behind.write_each_second(1);
+    let run = place.catalog().runs.remove(0);
+    place.lose(&run.bases[0]);
+    place.lose(run.segment_with(4).unwrap());
+    let error = place.find(point, None).unwrap_err();
+    assert!(error.contains("was behind"), "{error}");
+
+    place.clock.hours_ahead.store(720, Ordering::Relaxed);
+    paused.write_each_second(1);
+    let error = place.find(point, None).unwrap_err();
+    assert!(error.contains(&format!("{} has a pause", place.catalog().runs[2].id)), "{error}");
+    assert!(place.find(point, Some(2)).is_ok());
+}
+
+#[test]
 fn a_member_whose_clock_is_far_behind_for_a_while_changes_no_earlier_time() {
     let mut place = Place::new();
     place.clock.hours_ahead.store(10, Ordering::Relaxed);
