@@ -161,7 +161,8 @@ fn a_command_under_a_lock_does_not_outlive_a_kill_of_pintle() {
         r#"dev; mkfifo pipe
         pintle lock --kill-on-loss l -- sh -c 'trap "" TERM; echo $$; sleep 90; echo late' >pipe &
         exec <pipe; read -r group
-        await grep -qsaP "guard\x00$group\x00" /proc/[0-9]*/cmdline
+        has_guard() { grep -qsaP "guard\x00$group\x00" /proc/[0-9]*/cmdline; }
+        await has_guard
         kill -9 $!; [[ -z $(cat) ]]"#,
     );
 }
