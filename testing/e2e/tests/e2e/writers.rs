@@ -214,7 +214,11 @@ impl Writers {
         if let Some(before) = self.hash {
             assert_eq!(hash(before.hash_revision), before);
         }
-        self.hash = Some(hash(0));
+        let newest = hash(0);
+        assert_eq!(newest.compact_revision.max(0), self.compacted);
+        // For the revision of a compaction, a server may return the hash that the compaction
+        // stored, which differs from that for revision 0.
+        self.hash = (newest.hash_revision > self.compacted).then_some(newest);
     }
 }
 
