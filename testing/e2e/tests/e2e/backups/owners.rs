@@ -68,10 +68,12 @@ fn a_clone_with_a_short_retention_deletes_nothing_of_its_original() {
     let short = ["--backup-full-interval=1s", "--backup-retention=1ms", "--backup-keep-daily=0"];
     let url = backup.flag();
     let flags = [&[&url, QUICK_UPLOADS], &short[..]].concat();
-    let clone = Member::start(&backup.pintle, dir.path(), &flags).unwrap();
+    let mut clone = Member::start(&backup.pintle, dir.path(), &flags).unwrap();
     wait_for_bases(&clone);
     wait_for_diagnosis(&backup, &original, true);
     backup.assert_restores(&first, &[]);
+    // A running clone can fall behind and begin a new history during the claim, which then fails.
+    clone.stop().unwrap();
     claim(&backup, &original);
     let (revision, keys) = write_keys(&original, "b");
     wait_for(&original, "last_revision", revision);
