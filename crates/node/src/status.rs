@@ -140,9 +140,9 @@ impl<'a> Status<'a> {
 
     /// Waits for as long as streams go on after the stop of this member has begun.
     ///
-    /// That is an election timeout if it has lost contact with the others. It may be about to get
-    /// the events that it has missed, and watchers that know no other member would otherwise wait
-    /// for its restart.
+    /// That is an election timeout if it has lost contact with the others or waits for a snapshot.
+    /// It may be about to get the events that it has missed, and watchers that know no other member
+    /// would otherwise wait for its restart.
     pub async fn stream_grace(self) {
         let status = &self.context.member_status;
         if status.catches_up.is_set() && !status.stopped.is_set() {

@@ -41,7 +41,7 @@ pub(crate) struct MemberStatus {
     pub(crate) syncs_log: Flag,
     /// This member has lost a part of its raft log, and does not vote until it is restarted.
     pub(crate) log_lost: Flag,
-    /// This member has lost contact with the others, and has not caught up since.
+    /// This member has lost contact or needs a snapshot, and has not caught up since.
     pub(crate) catches_up: Flag,
     /// This strict member has other peer URLs than the member list, and nobody reaches it.
     pub(crate) wrong_peer_urls: Flag,

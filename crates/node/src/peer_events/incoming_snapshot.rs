@@ -15,8 +15,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::PeerEvents;
 use crate::context::Context;
 use crate::driver::Driver;
-use crate::raft_loop::ReceivedSnapshot;
 use crate::raft_loop::queue::Command;
+use crate::raft_loop::{RaftLoop, ReceivedSnapshot};
 use crate::storage::founding::Founding;
 use crate::storage::{blocking, member_list};
 use crate::wire::{self, Payload};
@@ -60,6 +60,8 @@ impl PeerEvents<'_> {
         let message = snapshot_message(message)?;
         let index = snapshot_index(&message);
         let context = Arc::clone(&self.driver.context);
+        self.driver.queue.push_command(Command::Call(Box::new(RaftLoop::begin_catch_up)));
+        context.wake();
         wait_for_log(&context).await?;
         let file = blocking(move || ReceivedFile::create(context, index, founding)).await?;
         Ok(IncomingSnapshot { driver: Arc::clone(self.driver), message, file, _permit: permit })

@@ -1,4 +1,4 @@
-//! Writes at a member that was suspended or cut off.
+//! Writes at a member that was suspended or cut off, or that needs a snapshot.
 //!
 //! The guarantee: after an election timeout without contact, a member proposes the writes of its
 //! callers only when a quorum has confirmed its leader, and it has applied what was committed then.
@@ -10,6 +10,10 @@
 //! That write alone is no evidence: with slow disks, all writes are late, and none should wait.
 //!
 //! This delays the first writes after such an outage by one linearizable read.
+//!
+//! Writes also wait once the leader begins to send a snapshot. If that transfer fails, as it does
+//! while the log is stalled, the next snapshot would contain them. Earlier writes can still end up
+//! in a snapshot, and then time out.
 
 use std::time::Duration;
 
@@ -78,6 +82,11 @@ impl RaftLoop {
         result
     }
 
+    /// Makes the writes of callers wait until this member has applied what is committed now.
+    pub(crate) fn begin_catch_up(&mut self) {
+        self.catch_up.read = Some(self.start_own_read());
+    }
+
     fn has_lost_contact(&self) -> bool {
         let is_overdue = |since| self.now >= since + self.options.election_timeout * 2;
         let is_unheard = self.pending_reads.unconfirmed_since().is_some_and(is_overdue);
@@ -90,7 +99,7 @@ impl RaftLoop {
         if !self.has_other_voters() {
             self.catch_up = CatchUp::new(self.now);
         } else if self.has_lost_contact() && !self.catch_up.is_pending() {
-            self.catch_up.read = Some(self.start_own_read());
+            self.begin_catch_up();
         } else {
             self.probe_leader_if_due();
         }

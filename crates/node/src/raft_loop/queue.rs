@@ -149,7 +149,7 @@ impl Queue {
         has_room
     }
 
-    /// Adds a command. There is no limit: commands are rare, and their callers wait for them.
+    /// Adds a command. There is no limit: commands are rare, and most callers wait for them.
     pub(crate) fn push_command(&self, command: Command) {
         let mut input = self.input();
         input.commands.push(command);

@@ -9,6 +9,7 @@ use super::Stepped;
 use crate::peer_events::incoming_snapshot::{
     ReceivedFile, snapshot_founding, snapshot_index, snapshot_message,
 };
+use crate::raft_loop::RaftLoop;
 use crate::raft_loop::queue::{Command, PeerEvent};
 use crate::{Error, PeerTransport, wire};
 
@@ -53,6 +54,7 @@ impl Stepped {
         let founding = snapshot_founding(&message);
         let message = snapshot_message(message)?;
         let index = snapshot_index(&message);
+        self.input.commands.push(Command::Call(Box::new(RaftLoop::begin_catch_up)));
         let mut file = ReceivedFile::create(Arc::clone(&self.context), index, founding)?;
         file.write(db)?;
         let (prepared, _) = file.prepare(message, self.context.cluster_id)?;

@@ -89,3 +89,29 @@ fn a_member_whose_log_is_stalled_refuses_a_snapshot() {
     cluster.tick();
     assert_eq!(begin(), Ok(()));
 }
+
+/// Returns the result of a put between two snapshots, of which the first is refused or broken off.
+fn put_between_snapshots(is_stalled: bool) -> Result<(), Error> {
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let mut cluster = Cluster::new(1);
+    cluster.make_leader(1);
+    cluster.leave_behind(TESTED);
+    cluster.settle();
+    let message = cluster.kept_snapshot.take().unwrap().0.encode();
+    let node = cluster.members[TESTED].node.clone();
+    node.context.member_status.syncs_log.set(is_stalled);
+    let transfer = runtime.block_on(node.peer_events().begin_snapshot(message));
+    assert_eq!(transfer.is_err(), is_stalled);
+    let mut result = queue_put(&cluster);
+    (0..10).for_each(|_| _ = cluster.put());
+
+    drop(transfer);
+    cluster.report_snapshot(node.member_id(), false);
+    (0..2).for_each(|_| cluster.settle());
+    result.try_recv().expect("the put is answered").map(drop)
+}
+
+#[test]
+fn a_write_during_a_transfer_that_fails_stays_out_of_the_next_snapshot() {
+    assert_eq!([false, true].map(put_between_snapshots), [Ok(()), Ok(())]);
+}
