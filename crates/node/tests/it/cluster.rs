@@ -584,7 +584,8 @@ fn a_put_inside_a_snapshot_is_answered_at_once_and_one_after_it_succeeds() {
     let is_answered = |it: &TestCluster| later.iter().all(|id| it.outcomes.contains_key(id));
     assert!(cluster.run_until("the answers", is_answered) < Duration::from_millis(300));
     assert_eq!(cluster.outcomes[&inside], Err("request timed out".to_owned()));
-    assert!(cluster.outcomes[later.last().unwrap()].is_ok());
+    // The member has held the last one, and forwarded the one before it.
+    assert!(later[later.len() - 2..].iter().all(|id| cluster.outcomes[id].is_ok()));
 }
 
 #[test]

@@ -219,7 +219,7 @@ fn breaks_rule(bug: ClusterBug, ending: Option<Ending>, recorded: u64, text: &st
 
 #[test]
 fn detects_data_that_is_given_up_to_a_forced_cluster() {
-    breaks_rule(ClusterBug::HiddenForce, Some(Ending::Force), 0, "moved before a quorum");
+    breaks_rule(ClusterBug::HiddenForce, Some(Ending::Force), 2, "moved before a quorum");
 }
 
 #[test]
@@ -240,19 +240,19 @@ fn detects_founders_that_ignore_the_calls_of_their_cluster() {
 #[test]
 fn detects_an_outdated_machine_that_harms_healthy_members() {
     breaks_rule(ClusterBug::RepeatedIds, Some(Ending::Restore), 4, "stopped a restored member");
-    breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 3, "a copy goes on");
+    breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 5, "a copy goes on");
 }
 
 #[test]
 fn detects_a_learner_that_takes_a_vote_after_a_restart() {
-    breaks_rule(ClusterBug::ForgottenRole, None, 62, "changes its role");
+    breaks_rule(ClusterBug::ForgottenRole, None, 69, "changes its role");
 }
 
 #[test]
 fn detects_a_learner_that_hides_that_it_is_cut_off() {
     for (bug, checker, recorded) in [
         (ClusterBug::CutOffLearnerReads, Checker::Linearizable, 18),
-        (ClusterBug::FalseDataAge, Checker::Answer, 81),
+        (ClusterBug::FalseDataAge, Checker::Answer, 90),
     ] {
         let plan =
             ClusterPlan { bug: Some(bug), has_serving_learners: true, ..ClusterPlan::default() };

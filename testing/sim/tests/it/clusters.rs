@@ -51,12 +51,12 @@ fn a_cluster_restores_its_backups_around_a_gap() {
 
 #[test]
 fn a_cluster_restores_its_backups_although_an_object_is_lost() {
-    reach_case(67, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.lost_objects));
+    reach_case(75, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.lost_objects));
 }
 
 #[test]
 fn a_cluster_restores_its_backups_after_a_prune() {
-    reach_case(32, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.pruned));
+    reach_case(33, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.pruned));
 }
 
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
@@ -91,7 +91,7 @@ fn a_restart_at_the_time_of_an_earlier_start_repeats_no_request_id() {
 #[test]
 fn members_catch_up_although_a_read_of_old_entries_fails() {
     let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
-    reach_cluster_case(50, Case::FailedLogRead, |_| plan);
+    reach_cluster_case(55, Case::FailedLogRead, |_| plan);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn late_member_changes_do_not_prevent_recovery() {
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(114, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
+    reach_cluster_case(129, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are

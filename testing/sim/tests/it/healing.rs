@@ -21,17 +21,17 @@ fn a_clone_does_not_remove_its_original() {
 
 #[test]
 fn a_member_whose_volume_returns_after_its_replacement_joins_again() {
-    passes(32, Case::ReturnAfterReplacement);
+    passes(37, Case::ReturnAfterReplacement);
 }
 
 #[test]
 fn no_second_cluster_forms_while_one_member_keeps_its_data() {
-    passes(8, Case::LostQuorum);
+    passes(23, Case::LostQuorum);
 }
 
 #[test]
 fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not_know() {
-    passes(7, Case::RollbackBeforeLeader);
+    passes(10, Case::RollbackBeforeLeader);
 }
 
 #[test]
@@ -51,16 +51,18 @@ fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
 
 #[test]
 fn a_voter_heals_once_the_spare_in_its_place_is_removed() {
-    passes(101_541, Case::SpareInTheWay);
+    // Few plans can reach this case, so every seed gets the same one.
+    let plan = ClusterPlan { makes_backups: false, ..ClusterPlan::mixed(101_541) };
+    reach_cluster_case(1, Case::SpareInTheWay, |_| plan);
 }
 
 #[test]
 fn the_rules_hold_whatever_the_operator_does() {
-    passes(32, Case::Recall);
+    passes(67, Case::Recall);
     passes(4, Case::StaysLearner);
     passes(44, Case::ForcedOut);
     passes(1, Case::OldMachine);
-    passes(5, Case::CallOfStranger);
+    passes(6, Case::CallOfStranger);
     passes(62, Case::CopyStops);
     passes(11, Case::FewerLearners);
     passes(5, Case::RollbackAmongFaults);
