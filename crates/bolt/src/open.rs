@@ -126,7 +126,7 @@ impl ErrorContext<'_> {
     }
 }
 
-/// Writes an empty db to a file that is empty or whose creation was interrupted by a crash.
+/// Writes an empty db to a file that is empty, or whose creation may have been interrupted.
 fn create_if_new(
     disk: &dyn Disk,
     file: &dyn File,
@@ -136,7 +136,7 @@ fn create_if_new(
 ) -> io::Result<()> {
     let image = empty_db(page_size)?;
     let len = file.len()?;
-    if len > image.len() as u64 || len > 0 && !is_unfinished_creation(file, &image, len)? {
+    if len > image.len() as u64 || len > 0 && !may_be_unfinished(file, &image, len)? {
         return Ok(());
     }
     file.write_all_at(&image, 0)?;
@@ -161,13 +161,14 @@ fn empty_db(page_size: u32) -> io::Result<Vec<u8>> {
     Ok(image)
 }
 
-/// Returns whether the file contains only parts of the first write to it. No commit can be lost
-/// then, because the first commit comes after that write is durable.
-fn is_unfinished_creation(file: &dyn File, image: &[u8], len: u64) -> io::Result<bool> {
+/// Returns whether the file contains nothing but the first write to it, or parts of that. No commit
+/// can be lost then, because the first commit comes after that write is durable.
+///
+/// A file that looks complete counts too: its sync, or that of its directory, may have failed.
+fn may_be_unfinished(file: &dyn File, image: &[u8], len: u64) -> io::Result<bool> {
     let mut bytes = vec![0; len as usize];
     file.read_exact_at(&mut bytes, 0)?;
-    let torn = bytes.iter().zip(image).all(|(is, should)| *is == 0 || is == should);
-    Ok(torn && bytes != image)
+    Ok(bytes.iter().zip(image).all(|(is, should)| *is == 0 || is == should))
 }
 
 /// Returns the newest valid meta, and whether the other one is valid, too.

@@ -113,6 +113,40 @@ fn a_state_read_after_a_kill_survives_a_power_failure() {
     }
 }
 
+/// Lets the creation of a db fail at a sync, so that the file looks complete but is not durable.
+/// The next process opens it, and commits until the power fails.
+fn failed_creation_run(seed: u64, failed_sync: DiskCall) {
+    let disk = SimDisk::new(seed);
+    disk.fail(failed_sync, "", 0);
+    assert!(try_open(&disk, 1024).is_none());
+
+    let disk = disk.kill();
+    let db = open(&disk, 1024);
+    let mut states = PossibleStates::default();
+    let mut workload = Workload::new(seed, 5);
+    disk.crash_after(seed % 20);
+    while commit_until_error(&db, &mut workload, &mut states, 1).is_ok() {}
+    drop(db);
+
+    let db = open(&disk.crash(), 1024);
+    states.check_and_adopt(contents(&db.read()), &format!("seed {seed}"));
+    assert_consistent(&db);
+}
+
+#[test]
+fn a_new_file_whose_sync_has_failed_is_durable_after_the_next_open() {
+    for seed in seeds(100) {
+        failed_creation_run(seed, DiskCall::SyncData);
+    }
+}
+
+#[test]
+fn a_new_file_whose_directory_was_not_synced_is_durable_after_the_next_open() {
+    for seed in seeds(100) {
+        failed_creation_run(seed, DiskCall::SyncDir);
+    }
+}
+
 /// Lets single disk calls fail. The db must stay at its last commit, also after a power failure.
 fn fault_run(seed: u64) {
     let mut random = Random::new(seed);
