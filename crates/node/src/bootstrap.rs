@@ -266,6 +266,10 @@ impl Bootstrapper<'_> {
                 snapshot_index: snapshot.index,
             });
         }
+        // The hard state that commits the snapshot may be only in the page cache. Opening the log
+        // makes it durable, so that a power failure cannot leave the db file ahead of it.
+        let log_disk = Arc::clone(&self.environment.disk);
+        drop(Wal::open_with(log_disk, &self.wal_dir, snapshot, self.wal_options())?);
         drop(state);
         remove_checksums(disk, &self.member_dir);
         let replaced = self.removed_files.replace(disk, &received, &self.member_dir.db());

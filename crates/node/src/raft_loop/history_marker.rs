@@ -15,7 +15,7 @@ use pintle_raft::{LogIndex, Storage as _, Term};
 use super::{Parts, RaftLoop};
 use crate::Fatal;
 use crate::context::Context;
-use crate::storage::marker_file::{read, write};
+use crate::storage::marker_file::{read_and_sync, write};
 
 const VERSION: u64 = 1;
 
@@ -41,7 +41,7 @@ impl RaftLoop {
         if !self.options.history_check || !disk.exists(&path).unwrap_or(false) {
             return Ok(());
         }
-        let text = read(disk, &path).map_err(Fatal::io("read", &path))?;
+        let text = read_and_sync(disk, &path).map_err(Fatal::io("read and sync", &path))?;
         let (header, reason) = text.split_once('\n').unwrap_or_default();
         let numbers: Result<Vec<u64>, _> = header.split(' ').map(str::parse).collect();
         let raft = &self.parts.raft;

@@ -31,7 +31,8 @@ impl RaftLoop {
         if !disk.exists(&path).unwrap_or(false) {
             return Ok(());
         }
-        let text = marker_file::read(disk, &path).map_err(Fatal::io("read", &path))?;
+        let text =
+            marker_file::read_and_sync(disk, &path).map_err(Fatal::io("read and sync", &path))?;
         let numbers: Result<Vec<u64>, _> = text.split_whitespace().map(str::parse).collect();
         let Ok(&[VERSION, term, index]) = numbers.as_deref() else { return Ok(()) };
         let storage = self.parts.raft.storage();

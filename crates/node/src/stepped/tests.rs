@@ -4,6 +4,7 @@ use bytes::Bytes;
 use pintle_env::{Access, Clock as _, Disk as _, DiskCall, ManualClock, SimDisk};
 use pintle_proto::etcdserverpb::PutRequest;
 use pintle_state::LeaseId;
+use pintle_wal::{SnapshotId, Wal};
 
 use super::*;
 use crate::Bootstrap;
@@ -255,6 +256,68 @@ fn a_db_file_that_is_behind_the_snapshot_or_ahead_of_the_log_is_refused() {
     write(&disk, segment, &late_log);
     let mut member = bootstrap(&disk, &clock);
     assert_eq!(put_acknowledged(&mut member, &clock), 35);
+}
+
+/// Returns the disk of a member at revision 4 that has received a db file at revision 7, and has
+/// stopped at the sync that commits this snapshot in its log.
+fn disk_with_unsynced_snapshot(seed: u64, clock: &ManualClock) -> SimDisk {
+    let (disk, leader_disk) = (SimDisk::new(seed), SimDisk::new(seed));
+    put_times(&mut bootstrap(&disk, clock), clock, 3);
+    let mut leader = bootstrap(&leader_disk, clock);
+    put_times(&mut leader, clock, 6);
+    let applied = leader.raft_loop.state().applied();
+    let snapshot = pintle_proto::walpb::Snapshot {
+        index: Some(applied.index),
+        term: Some(applied.term),
+        conf_state: Some(pintle_proto::raftpb::ConfState::default()),
+    };
+    let received = Path::new(SNAP).join(pintle_wal::snap::db_file_name(snapshot.index()));
+    write(&disk, &received, &read(&leader_disk, Path::new(DB)));
+    let file = disk.open(&received, Access::ReadWrite).expect("the file exists");
+    file.sync_data().and_then(|()| disk.sync_dir(Path::new(SNAP))).expect("the disk works");
+
+    let (mut wal, mut log) =
+        Wal::open(Arc::new(disk.clone()), Path::new(WAL), SnapshotId::default())
+            .expect("the log is intact");
+    wal.save_snapshot(&snapshot).expect("the disk works");
+    log.hard_state.commit = snapshot.index;
+    let _ = wal.append(&[], Some(log.hard_state)).expect("the disk works");
+    disk.fail(DiskCall::SyncData, ".wal", 0);
+    wal.sync().expect_err("the sync fails");
+    disk.kill()
+}
+
+#[test]
+fn a_start_that_installs_a_received_db_file_survives_a_power_failure() {
+    let clock = ManualClock::default();
+    for changes in 0.. {
+        let disk = disk_with_unsynced_snapshot(changes, &clock);
+        disk.crash_after(changes);
+        let has_started = try_bootstrap(&disk, &clock).is_ok();
+        assert!(has_started || disk.is_off(), "only the power failure stops the start");
+
+        let found = bootstrap(&disk.crash(), &clock).views().reader.current_revision();
+        if has_started {
+            assert_eq!(found, 7);
+            break;
+        }
+        assert!([4, 7].contains(&found), "{found} after {changes} changes");
+    }
+}
+
+#[test]
+fn a_marker_that_a_start_has_found_survives_a_power_failure() {
+    let marker = Path::new("/srv/etcd/data/member/pintle/rolled-back");
+    for seed in 0..20 {
+        let (disk, clock) = (SimDisk::new(seed), ManualClock::default());
+        put_acknowledged(&mut bootstrap(&disk, &clock), &clock);
+        disk.fail(DiskCall::SyncDir, "pintle", 0);
+        crate::storage::marker_file::write(&disk, marker, "1 9 99\n").expect_err("the sync fails");
+
+        let disk = disk.kill();
+        drop(bootstrap(&disk, &clock));
+        assert!(disk.crash().exists(marker).expect("the disk works"), "seed {seed}");
+    }
 }
 
 #[test]

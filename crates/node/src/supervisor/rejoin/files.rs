@@ -105,7 +105,8 @@ impl Files {
         if !self.disk.exists(&path).unwrap_or(false) {
             return Ok(None);
         }
-        let text = marker_file::read(&*self.disk, &path).map_err(Fatal::io("read", &path))?;
+        let text = marker_file::read_and_sync(&*self.disk, &path)
+            .map_err(Fatal::io("read and sync", &path))?;
         let Some(marker) = Marker::decode(&text) else {
             return Err(Fatal::Bootstrap(format!(
                 "{} is damaged, or from a newer version of pintle: start that version, or replace \
