@@ -574,7 +574,7 @@ impl RaftLoop {
         self.parts.raft.status()
     }
 
-    /// Returns index and term of the log entries in memory.
+    /// Returns index and term of the log entries in raft's storage.
     pub(crate) fn log_ids(&self) -> Vec<(u64, u64)> {
         let entries = self.parts.raft.storage().iter();
         entries.map(|entry| (entry.id.index.0, entry.id.term.0)).collect()
@@ -582,10 +582,7 @@ impl RaftLoop {
 
     /// Returns a log entry if it is in memory.
     pub(crate) fn log_entry(&self, index: u64) -> Option<pintle_proto::raftpb::Entry> {
-        let mut found = Vec::new();
-        let at = LogIndex(index);
-        self.parts.raft.storage().entries(at..at.next(), u64::MAX, &mut found).ok()?;
-        found.pop().map(|entry| {
+        self.parts.raft.entry(LogIndex(index)).map(|entry| {
             let (kind, data) = wire::entry_data(&entry.body);
             pintle_proto::raftpb::Entry {
                 r#type: Some(kind as i32),

@@ -5,7 +5,7 @@ mod explore;
 
 use crate::conf_change::{ConfChange, ConfState};
 use crate::config::Config;
-use crate::entry::{EntryBody, Payload};
+use crate::entry::{Entry, EntryBody, Payload};
 use crate::error::{
     CampaignError, ConfChangeError, DropReason, Fatal, OutOfOrder, StartError, StepError,
 };
@@ -243,12 +243,7 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
 
     /// Sends committed entries that follow `prev` to a member, unless it no longer waits for them.
     /// A probe may begin earlier than the member's next index.
-    pub fn send_old_entries(
-        &mut self,
-        to: NodeId,
-        prev: crate::EntryId,
-        entries: Vec<crate::Entry<P>>,
-    ) {
+    pub fn send_old_entries(&mut self, to: NodeId, prev: crate::EntryId, entries: Vec<Entry<P>>) {
         self.raft.send_old_entries(to, prev, entries);
     }
 
@@ -457,6 +452,15 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
 
     pub(crate) fn log(&self) -> &RaftLog<P, S> {
         &self.raft.log
+    }
+
+    /// Returns an entry of the log that [`RawNode::status`] describes. The storage may still lack
+    /// it, or have the entry that it replaces.
+    pub fn entry(&self, index: LogIndex) -> Option<Entry<P>> {
+        let end = index.min(self.raft.log.last_index()).next();
+        let mut found = Vec::new();
+        self.raft.log.entries(index, end, u64::MAX, &mut found).ok()?;
+        found.pop()
     }
 
     pub fn storage(&self) -> &S {

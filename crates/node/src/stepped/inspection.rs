@@ -28,12 +28,12 @@ impl Stepped {
         self.corrected_members
     }
 
-    /// Returns index and term of the log entries in memory, oldest first.
+    /// Returns index and term of the log entries in raft's storage, oldest first.
     pub fn log(&self) -> Vec<(u64, u64)> {
         self.raft_loop.log_ids()
     }
 
-    /// Returns a log entry if it is in memory.
+    /// Returns a log entry if it is in memory, even if raft's storage does not have it yet.
     pub fn entry(&self, index: u64) -> Option<raftpb::Entry> {
         self.raft_loop.log_entry(index)
     }

@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use pintle_env::{Access, Clock as _, Disk as _, DiskCall, ManualClock, SimDisk};
 use pintle_proto::etcdserverpb::PutRequest;
+use pintle_proto::raftpb;
 use pintle_state::LeaseId;
 use pintle_wal::{SnapshotId, Wal};
 
@@ -269,7 +270,7 @@ fn disk_with_unsynced_snapshot(seed: u64, clock: &ManualClock) -> SimDisk {
     let snapshot = pintle_proto::walpb::Snapshot {
         index: Some(applied.index),
         term: Some(applied.term),
-        conf_state: Some(pintle_proto::raftpb::ConfState::default()),
+        conf_state: Some(raftpb::ConfState::default()),
     };
     let received = Path::new(SNAP).join(pintle_wal::snap::db_file_name(snapshot.index()));
     write(&disk, &received, &read(&leader_disk, Path::new(DB)));
@@ -394,6 +395,48 @@ fn a_member_stops_working_after_a_failed_log_sync() {
     assert!(matches!(member.outcomes()[..], [(_, Err(Error::Stopped))]));
     assert!(!member.seal());
     assert!(matches!(member.close(), Err(Fatal::Failed)));
+}
+
+#[test]
+fn a_failed_step_reports_the_committed_entry_and_not_the_one_that_it_replaces() {
+    let (disk, clock) = (SimDisk::new(4), ManualClock::default());
+    let mut options = options("http://localhost:2380");
+    // Otherwise the member first asks the new leader for an earlier entry, to compare it.
+    options.protections.history_check = false;
+    let mut member = Stepped::bootstrap(&environment(&disk, &clock), &options, 16 << 10)
+        .expect("the member starts");
+    put_acknowledged(&mut member, &clock);
+    member.sync_inline(false);
+    member.propose(put("k"));
+    member.step(clock.now()).expect("the step succeeds");
+    let (index, term) = member.log().pop().expect("the log has entries");
+    disk.fail(DiskCall::SyncData, ".wal", 0);
+    assert!(member.sync());
+
+    let entry = raftpb::Entry { index: Some(index), term: Some(term + 1), ..Default::default() };
+    let append = raftpb::Message {
+        r#type: Some(raftpb::MessageType::MsgApp as i32),
+        from: Some(2),
+        to: Some(member.member_id()),
+        term: Some(term + 1),
+        index: Some(index - 1),
+        log_term: Some(term),
+        entries: vec![entry],
+        commit: Some(index),
+        ..Default::default()
+    };
+    member.deliver(append).expect("the message is valid");
+    assert!(matches!(member.step(clock.now()), Err(Fatal::Wal(_))));
+
+    assert_eq!(member.log().pop(), Some((index, term)), "the new entry is not stored");
+    assert_eq!(member.raft().hard_state.commit.0, index);
+    assert_eq!(member.entry(index).map(|entry| entry.term()), Some(term + 1));
+    assert_eq!(member.entry(index + 1), None);
+    assert!(member.applied().index < index);
+    assert!(matches!(member.close(), Err(Fatal::Failed)));
+    let (_, log) = Wal::open(Arc::new(disk.kill()), Path::new(WAL), SnapshotId::default())
+        .expect("the log is intact");
+    assert!(log.hard_state.commit() < index, "the replaced entry is not committed on the disk");
 }
 
 #[test]
