@@ -162,7 +162,8 @@ impl Bootstrapper<'_> {
     fn find_snapshot(&self) -> Result<(SnapshotId, Option<pintle_wal::Error>), Fatal> {
         let disk = &*self.environment.disk;
         let newest = Wal::newest_snapshot(disk, &self.wal_dir)?;
-        let needs_file = self.options.enable_v2 || v2_keys_marker::exists(disk, &self.member_dir);
+        let has_marker = v2_keys_marker::find_and_try_sync(disk, &self.member_dir);
+        let needs_file = self.options.enable_v2 || has_marker;
         if !needs_file || newest.index == 0 {
             return Ok((newest, None));
         }

@@ -15,7 +15,7 @@ use pintle_raft::{LogIndex, Storage as _, Term};
 use super::{Parts, RaftLoop};
 use crate::Fatal;
 use crate::context::Context;
-use crate::storage::marker_file::{read_and_sync, write};
+use crate::storage::marker_file::{find_and_sync, read, write};
 
 const VERSION: u64 = 1;
 
@@ -38,10 +38,10 @@ impl RaftLoop {
     /// Fails if this member has stopped for another history, and its log is still the same.
     pub(crate) fn check_history_marker(&self) -> Result<(), Fatal> {
         let (disk, path) = (&*self.context.environment.disk, path(&self.context));
-        if !self.options.history_check || !disk.exists(&path).unwrap_or(false) {
+        if !self.options.history_check || !find_and_sync(disk, &path)? {
             return Ok(());
         }
-        let text = read_and_sync(disk, &path).map_err(Fatal::io("read and sync", &path))?;
+        let text = read(disk, &path).map_err(Fatal::io("read", &path))?;
         let (header, reason) = text.split_once('\n').unwrap_or_default();
         let numbers: Result<Vec<u64>, _> = header.split(' ').map(str::parse).collect();
         let raft = &self.parts.raft;

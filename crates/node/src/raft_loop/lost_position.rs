@@ -28,11 +28,10 @@ impl RaftLoop {
     pub(crate) fn load_lost_position(&mut self, begins_anew: bool) -> Result<(), Fatal> {
         let disk = &*self.context.environment.disk;
         let path = self.context.member_dir.own_file(OwnFile::RolledBack);
-        if !disk.exists(&path).unwrap_or(false) {
+        if !marker_file::find_and_sync(disk, &path)? {
             return Ok(());
         }
-        let text =
-            marker_file::read_and_sync(disk, &path).map_err(Fatal::io("read and sync", &path))?;
+        let text = marker_file::read(disk, &path).map_err(Fatal::io("read", &path))?;
         let numbers: Result<Vec<u64>, _> = text.split_whitespace().map(str::parse).collect();
         let Ok(&[VERSION, term, index]) = numbers.as_deref() else { return Ok(()) };
         let storage = self.parts.raft.storage();

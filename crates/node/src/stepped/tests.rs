@@ -308,17 +308,23 @@ fn a_start_that_installs_a_received_db_file_survives_a_power_failure() {
 
 #[test]
 fn a_marker_that_a_start_has_found_survives_a_power_failure() {
-    let marker = Path::new("/srv/etcd/data/member/pintle/rolled-back");
-    for seed in 0..20 {
+    let survives = |name: &str, seed| {
+        let marker = Path::new("/srv/etcd/data/member/pintle").join(name);
         let (disk, clock) = (SimDisk::new(seed), ManualClock::default());
         put_acknowledged(&mut bootstrap(&disk, &clock), &clock);
+        // A start that can check all pages would remove the record of damage.
+        pintle_env::remove_file(&disk, &marker.with_file_name("db-checksums")).expect("it exists");
         disk.fail(DiskCall::SyncDir, "pintle", 0);
-        crate::storage::marker_file::write(&disk, marker, "1 9 99\n").expect_err("the sync fails");
+        crate::storage::marker_file::write(&disk, &marker, "1 9 99\n").expect_err("the sync fails");
 
         let disk = disk.kill();
-        drop(bootstrap(&disk, &clock));
-        assert!(disk.crash().exists(marker).expect("the disk works"), "seed {seed}");
-    }
+        let has_started = try_bootstrap(&disk, &clock).is_ok();
+        assert_eq!(has_started, ["rolled-back", "v2-keys"].contains(&name), "{name}");
+        disk.crash().exists(&marker).expect("the disk works")
+    };
+    let mut lost = vec!["rolled-back", "v2-keys", "db-damaged", "rejoin", "another-history"];
+    lost.retain(|name| !(0..20).all(|seed| survives(name, seed)));
+    assert!(lost.is_empty(), "{lost:?}");
 }
 
 #[test]

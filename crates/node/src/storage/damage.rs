@@ -20,6 +20,7 @@ use pintle_bolt::{ChecksumEvent, ChecksumOptions};
 use pintle_datadir::{MemberDir, OwnFile};
 use pintle_env::{Access, Disk};
 
+use super::marker_file;
 use crate::Fatal;
 
 const FIRST_LINE: &str = "pintle db-damaged 1\n";
@@ -88,8 +89,8 @@ impl DamageGuard {
     /// Fails if an earlier run has found damage, unless the db file is now provably intact.
     pub(crate) fn check_earlier_damage(&self, db: &pintle_bolt::Db) -> Result<(), Fatal> {
         let path = self.record_path();
-        // A directory that cannot be used must not keep a member from starting.
-        if !self.disk.exists(&path).unwrap_or(false) {
+        // A failed sync must not hide the damage.
+        if !marker_file::find_and_try_sync(&*self.disk, &path) {
             return Ok(());
         }
         if !db.checksum_state().is_some_and(|state| state.is_loaded && state.is_confirmed) {

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use pintle_env::{Access, Disk};
 
+use crate::Fatal;
+
 /// The number of bytes that are read from a file.
 const MAX_BYTES: usize = 4096;
 /// The number of directories from `member/pintle` up to the data directory.
@@ -36,12 +38,30 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes[..len]).into_owned())
 }
 
-/// Reads a file on which the member will rely, and makes its name durable. The process that wrote
-/// it may have stopped before it synced the directories.
-pub(crate) fn read_and_sync(disk: &dyn Disk, path: &Path) -> io::Result<String> {
-    let text = read(disk, path)?;
-    dirs_above(path).take(DIR_LEVELS).try_for_each(|dir| disk.sync_dir(dir))?;
-    Ok(text)
+/// Returns whether the file exists, and if so makes its name durable: the process that wrote it may
+/// have stopped before it synced the directories. Fails only if the file exists.
+pub(crate) fn find_and_sync(disk: &dyn Disk, path: &Path) -> Result<bool, Fatal> {
+    // A directory that cannot be used must not keep a member from starting.
+    if !disk.exists(path).unwrap_or(false) {
+        return Ok(false);
+    }
+    for dir in dirs_above(path).take(DIR_LEVELS) {
+        disk.sync_dir(dir).map_err(Fatal::io("sync", dir))?;
+    }
+    Ok(true)
+}
+
+/// The same as [`find_and_sync`], but only warns of a failed sync.
+pub(crate) fn find_and_try_sync(disk: &dyn Disk, path: &Path) -> bool {
+    find_and_sync(disk, path).unwrap_or_else(|error| {
+        tracing::warn!(
+            path = %path.display(),
+            %error,
+            remedy = "check the disk",
+            "a power failure may delete this file"
+        );
+        true
+    })
 }
 
 fn dirs_above(path: &Path) -> impl Iterator<Item = &Path> {

@@ -15,16 +15,16 @@ pub(crate) fn has_v2_keys(state: &State) -> bool {
     state.views().v2_tree.reader().has_client_nodes()
 }
 
-pub(crate) fn exists(disk: &dyn Disk, member_dir: &MemberDir) -> bool {
-    // A directory that cannot be used must not keep a member from starting.
-    disk.exists(&member_dir.own_file(OwnFile::V2Keys)).unwrap_or(false)
+pub(crate) fn find_and_try_sync(disk: &dyn Disk, member_dir: &MemberDir) -> bool {
+    marker_file::find_and_try_sync(disk, &member_dir.own_file(OwnFile::V2Keys))
 }
 
 /// Creates or deletes the marker, before the log records a new snapshot. A failure stops no member,
-/// since etcd needs no such file. The next snapshot tries again.
+/// since etcd needs no such file. The next snapshot tries again, or the next start if only the
+/// sync of a directory has failed.
 pub(crate) fn set(disk: &dyn Disk, member_dir: &MemberDir, has_keys: bool) {
     let path = member_dir.own_file(OwnFile::V2Keys);
-    let updated = match (exists(disk, member_dir), has_keys) {
+    let updated = match (disk.exists(&path).unwrap_or(false), has_keys) {
         (false, true) => marker_file::write(disk, &path, "pintle v2-keys 1\n"),
         (true, false) => pintle_env::remove_file(disk, &path),
         _ => Ok(()),

@@ -101,12 +101,10 @@ impl Files {
     /// or forces a new cluster.
     pub(super) fn read_current_marker(&self, is_forced: bool) -> Result<Option<Marker>, Fatal> {
         let path = self.marker_path();
-        // A directory that cannot be used must not keep a member from starting.
-        if !self.disk.exists(&path).unwrap_or(false) {
+        if !marker_file::find_and_sync(&*self.disk, &path)? {
             return Ok(None);
         }
-        let text = marker_file::read_and_sync(&*self.disk, &path)
-            .map_err(Fatal::io("read and sync", &path))?;
+        let text = marker_file::read(&*self.disk, &path).map_err(Fatal::io("read", &path))?;
         let Some(marker) = Marker::decode(&text) else {
             return Err(Fatal::Bootstrap(format!(
                 "{} is damaged, or from a newer version of pintle: start that version, or replace \
