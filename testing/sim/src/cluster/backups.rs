@@ -25,6 +25,9 @@ use target::FlakyTarget;
 
 /// The most by which the clock of a shipper is ahead of the simulated time, unless it is wrong.
 const MAX_SKEW: Duration = Duration::from_millis(200);
+/// The most steps that a shipper takes in a row once the faults have ended. Each uploads one part,
+/// and an idle sole member runs the shipper too seldom for a large base.
+const CALM_STEPS: usize = 10;
 
 /// The numbers of things that runs have done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -267,16 +270,18 @@ impl Cluster {
         let Some(member) = &mut machine.member else { return Ok(()) };
         let mut process =
             process.unwrap_or_else(|| backups.start_process(member, machine.incarnation));
+        // The faults of backups also meet a cluster that has just recovered from its own.
+        let is_calm = now > self.plan.time + Duration::from_secs(3);
         if now >= process.stalled_until {
             backups.follow_supervisor(&mut process, member);
-            backups.step(&mut process, member);
+            for _ in 0..if is_calm { CALM_STEPS } else { 1 } {
+                backups.step(&mut process, member);
+            }
         }
         if std::mem::take(&mut process.wants_entry) {
             let request = pintle_node::no_op_request();
             self.committed_state.record_proposal(member.propose(request.clone()), request)?;
         }
-        // Its faults also meet a cluster that has just recovered from its own.
-        let is_calm = now > self.plan.time + Duration::from_secs(3);
         // A member reports the health that its supervisor has last seen.
         let checked = match machine.next_supervision == now + STEP_INTERVAL {
             true => backups.check_and_disturb(&mut process, member, is_calm),

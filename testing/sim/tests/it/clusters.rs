@@ -59,6 +59,11 @@ fn a_cluster_restores_its_backups_after_a_prune() {
     reach_case(33, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.pruned));
 }
 
+#[test]
+fn a_cluster_restores_its_backups_after_a_stalled_upload() {
+    reach_case(58_273_809, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.stalls));
+}
+
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
 fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
     let BackupReport { restores, crossings, refusals, compared_bases, .. } = sum.backups;
