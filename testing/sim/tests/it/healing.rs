@@ -1,6 +1,6 @@
 //! Recorded seeds of the cluster simulation in which members join and heal by themselves.
 
-use pintle_sim::{Case, ClusterPlan};
+use pintle_sim::{Case, ClusterPlan, run_cluster};
 
 use crate::recorded::reach_cluster_case;
 
@@ -67,4 +67,11 @@ fn the_rules_hold_whatever_the_operator_does() {
     passes(11, Case::FewerLearners);
     passes(5, Case::RollbackAmongFaults);
     passes(4, Case::VolumeReturnsToEmptyCluster);
+}
+
+#[test]
+fn a_voter_that_is_removed_during_its_start_does_not_count_as_a_learner() {
+    // This case is too rare to find a new seed for it, so nothing checks that this one reaches it.
+    let seed = 58_276_260;
+    run_cluster(seed, ClusterPlan::mixed(seed)).unwrap();
 }
