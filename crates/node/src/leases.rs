@@ -14,7 +14,8 @@
 //!
 //! For the second, a renewal waits neither for other renewals nor for the disk, a forwarded one is
 //! repeated as soon as the leader changes (`context::forward`), and a leader that was out of reach
-//! gives the waiting renewals time to arrive (`raft_loop::leases`).
+//! gives the waiting renewals time to arrive (`raft_loop::leases`). Only a renewal that must clear
+//! a checkpoint waits for the disk, and it keeps extending its lease meanwhile.
 //!
 //! The methods of [`Context`] use no timers, so the simulation runs them too.
 

@@ -151,6 +151,10 @@ impl RaftLoop {
         if now < self.leases.next_check || !self.leads() || !self.accepts_proposals() {
             return;
         }
+        if self.leases.checkpoint_index.is_some() {
+            // Renewals that wait for a checkpoint must extend their leases before the next check.
+            self.context.lessor.changed.notify_waiters();
+        }
         let until = now.min(self.leases.confirmed + LEASE_CHECK_INTERVAL + self.options.tick * 3);
         let expired = self.context.lessor.lock().expiry.expired(until, LEASE_BATCH);
         let more = (expired.len() == LEASE_BATCH) | self.expire_v2_nodes();

@@ -87,6 +87,37 @@ fn the_remaining_time_of_leases_is_checkpointed_if_enabled() {
 }
 
 #[test]
+fn a_lease_does_not_expire_while_its_renewal_waits_for_a_checkpoint_to_be_cleared() {
+    let (disk, clock) = (SimDisk::new(1), ManualClock::default());
+    let options = Options {
+        features: vec![crate::Feature { name: "LeaseCheckpoint", stage: "", enabled: true }],
+        lease_checkpoint_interval: Duration::from_secs(2),
+        ..options("http://localhost:2380")
+    };
+    let mut member = Stepped::bootstrap(&environment(&disk, &clock), &options, 16 << 10)
+        .expect("the member starts");
+    let tick = |member: &mut Stepped| {
+        clock.advance(Duration::from_millis(100));
+        member.step(clock.now()).expect("the step succeeds");
+    };
+    tick(&mut member);
+    let lease_grant = Some(pintle_proto::etcdserverpb::LeaseGrantRequest { id: 7, ttl: 4 });
+    member.propose(InternalRaftRequest { lease_grant, ..InternalRaftRequest::default() });
+    (0..25).for_each(|_| tick(&mut member));
+
+    member.sync_inline(false);
+    let mut renewal = member.renew_lease(7);
+    for _ in 0..60 {
+        assert!(renewal.poll().is_pending(), "the disk stalls for longer than the TTL");
+        tick(&mut member);
+    }
+    while member.sync() {
+        tick(&mut member);
+    }
+    assert_eq!(renewal.poll(), std::task::Poll::Ready(Ok(Some(4))));
+}
+
+#[test]
 fn a_sole_voter_becomes_leader_if_steps_are_more_frequent_than_syncs() {
     let (disk, clock) = (SimDisk::new(1), ManualClock::default());
     let mut member = bootstrap(&disk, &clock);
