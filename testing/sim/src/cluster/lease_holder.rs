@@ -107,7 +107,8 @@ impl Cluster {
             let ttl = Duration::from_secs(ttl.unsigned_abs());
             let response = LeaseResponse { id, called, returned, ttl };
             self.history.leases.push(LeaseRecord::Renewed(response));
-            pause += ttl / 3;
+            // The clocks of the members count whole microseconds.
+            pause += Duration::from_micros(ttl.as_micros() as u64 / 3);
         }
         if *answer == Ok(None) || !self.committed_state.model.leases.contains_key(&id) {
             self.record_lease_end(id)?;

@@ -139,7 +139,7 @@ fn a_slow_leader_hands_over_unless_all_disks_are_slow() {
 #[test]
 fn renewals_do_not_wait_for_the_disk_of_the_leader() {
     let scenario = Scenario::LeaderFaults;
-    for seed in [134, 172] {
+    for seed in [135, 172] {
         reach_cluster_case(seed, Case::RenewalDuringSync, |it| ClusterPlan {
             scenario,
             ..plan(it)
