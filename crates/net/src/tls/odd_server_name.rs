@@ -19,8 +19,8 @@ use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    DigitallySignedStruct, DistinguishedName, Error, HandshakeKind, ServerConfig, ServerConnection,
-    SignatureScheme, SupportedCipherSuite, Tls12CipherSuite, Tls13CipherSuite,
+    DigitallySignedStruct, DistinguishedName, Error, HandshakeKind, PeerMisbehaved, ServerConfig,
+    ServerConnection, SignatureScheme, SupportedCipherSuite, Tls12CipherSuite, Tls13CipherSuite,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsAcceptor;
@@ -37,6 +37,8 @@ const CLIENT_HELLO: u8 = 1;
 // Types of extensions. The second is from the range for private use.
 const SERVER_NAME: [u8; 2] = [0, 0];
 const HIDDEN_NAME: [u8; 2] = [0xff, 0x70];
+/// The only type of server name that rustls accepts. etcd ignores the others.
+const HOST_NAME: u8 = 0;
 const MAX_RECORD_BYTES: u16 = 1 << 14;
 
 /// Performs a handshake. `for_odd_names` must use [`restoring_provider`] and [`RestoringVerifier`].
@@ -52,7 +54,13 @@ pub(super) async fn accept(
         Box::new(ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?);
     hello.answer(&mut session, &mut stream).await?;
     if has_odd_name && session.handshake_kind() == Some(HandshakeKind::FullWithHelloRetryRequest) {
-        Hello::read(&mut stream, true).await?.answer(&mut session, &mut stream).await?;
+        let retry = Hello::read(&mut stream, true).await?;
+        // If the name arrived already hidden, the hash would restore a type that was never sent.
+        if find_odd_name(&retry.message, SERVER_NAME).is_none() {
+            let error = Error::from(PeerMisbehaved::ServerNameDifferedOnRetry);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        }
+        retry.answer(&mut session, &mut stream).await?;
     }
     TlsAcceptor::from(Arc::clone(config)).accept_with(stream, |new| *new = *session).await
 }
@@ -145,8 +153,10 @@ fn find_odd_name(message: &[u8], extension: [u8; 2]) -> Option<usize> {
         let at = 4 + body.len() - rest.len();
         let (kind, mut content) = (rest.split_off(..2)?, take_field(&mut rest, 2)?);
         if kind == extension {
-            let mut host_name = take_field(&mut content, 2)?.strip_prefix(&[0])?;
-            return ServerName::try_from(take_field(&mut host_name, 2)?).is_err().then_some(at);
+            let (name_type, mut name) = take_field(&mut content, 2)?.split_first()?;
+            let is_odd =
+                *name_type != HOST_NAME || ServerName::try_from(take_field(&mut name, 2)?).is_err();
+            return is_odd.then_some(at);
         }
     }
 }
@@ -296,6 +306,35 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_name_of_an_unknown_type_is_odd() {
+        let mut message = hello(*b"store");
+        message[57] = HOST_NAME + 1;
+        assert_eq!(find_odd_name(&message, SERVER_NAME), Some(51));
+    }
+
+    #[tokio::test]
+    async fn a_second_hello_whose_name_is_already_hidden_is_refused() {
+        // TLS 1.3, X25519 and ECDSA, but no key share, so the server asks for a second ClientHello.
+        let fields =
+            b"\0\0\x02\x13\x01\x01\0\0\x2b\0\x2b\0\x03\x02\x03\x04\0\x0a\0\x04\0\x02\0\x1d\
+            \0\x0d\0\x04\0\x02\x04\x03\0\x33\0\x02\0\0\0\0\0\x0a\0\x08\0\0\x05[::1]";
+        let first = [&[CLIENT_HELLO, 0, 0, 86][..], &[3; 34], fields].concat();
+        let second = change_type(&first, SERVER_NAME, HIDDEN_NAME).unwrap();
+        let (mut client, server) = tokio::net::UnixStream::pair().unwrap();
+        let header = &[HANDSHAKE, 3, 3, 0, 90][..];
+        client.write_all(&[header, &first, header, &second].concat()).await.unwrap();
+
+        let own = rcgen::generate_simple_self_signed([]).unwrap();
+        let builder = ServerConfig::builder_with_provider(restoring_provider(&TlsInfo::default()));
+        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let config = builder.with_single_cert(vec![own.cert.into()], own.signing_key.into());
+        let config = Arc::new(config.unwrap());
+        let error = accept(&config, &config, Stream::Unix(server)).await.unwrap_err();
+        let expected = Error::from(PeerMisbehaved::ServerNameDifferedOnRetry);
+        assert_eq!(error.downcast::<Error>().unwrap(), expected);
     }
 
     #[tokio::test]
