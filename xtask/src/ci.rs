@@ -2,6 +2,8 @@
 //!
 //! The remaining steps run even if one fails, so that one run reports all problems.
 
+mod advisories;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -100,7 +102,7 @@ struct Ci<'a> {
 impl Ci<'_> {
     fn test(&mut self, ignored: bool) -> anyhow::Result<Outcome> {
         let options =
-            test::Options { ignored, filters: Vec::new(), prerequisites: self.prerequisites };
+            test::Options { ignored, prerequisites: self.prerequisites, ..Default::default() };
         let report = test::run_tests(self.root, &options)?;
         let result = report.check();
         self.tests.get_or_insert_default().continue_with(report);
@@ -140,15 +142,11 @@ impl Ci<'_> {
         outcome_of(command.env("RUSTDOCFLAGS", "-D warnings"))
     }
 
-    /// Prints security advisories about dependencies. They depend on the date and not on the
-    /// commit, so they do not fail the build.
     fn advisories(&self) -> anyhow::Result<Outcome> {
-        Ok(match self.tool("cargo-deny", "check advisories")? {
-            Outcome::Failed(_) => Outcome::Skipped(
-                "the database is unreachable or there are advisories: see above".to_owned(),
-            ),
-            other => other,
-        })
+        match self.tool("cargo-deny", "--version")? {
+            Outcome::Passed => advisories::check(self.command("cargo-deny", "")),
+            other => Ok(other),
+        }
     }
 
     fn cargo(&self, arguments: &str) -> anyhow::Result<Outcome> {
