@@ -13,8 +13,8 @@
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`, `messages`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
 //! `lease_holder`, `slow_disks`, `supervision`, `member_changes`, `healer`, `data_loss`,
-//! `operator`, `final_checks`, `backups`, `endings`, `cases`. `rollbacks` is a simulation of its
-//! own.
+//! `operator`, `final_checks`, `backups`, `endings`, `cases`, `scripts`. `rollbacks` is a
+//! simulation of its own.
 
 mod backups;
 mod cases;
@@ -38,6 +38,7 @@ mod operator;
 mod plan;
 mod renewals;
 mod rollbacks;
+mod scripts;
 mod serving_learners;
 mod slow_disks;
 mod supervision;
@@ -70,6 +71,7 @@ use network::{LinkQuality, Network};
 use plan::FaultMix;
 pub use plan::{ClusterBug, ClusterPlan, ClusterReport, Ending, Healing, Scenario};
 pub use rollbacks::{Rollback, run_rollback};
+pub use scripts::{Script, run_script};
 use slow_disks::SlowDisks;
 use v2_clients::V2History;
 use watchers::ClusterWatcher;

@@ -61,7 +61,7 @@ pub use check::{
 };
 pub use cluster::{
     BackupReport, Case, CaseCounts, ClusterBug, ClusterPlan, ClusterReport, Ending, Healing,
-    Rollback, Scenario, measure_failover, run_cluster, run_rollback,
+    Rollback, Scenario, Script, measure_failover, run_cluster, run_rollback, run_script,
 };
 pub use run::{Bug, Plan, Report, run};
 pub use shared_target::{TargetBug, TargetReport, run_shared_target};

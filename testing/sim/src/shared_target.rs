@@ -47,6 +47,8 @@ pub struct TargetReport {
     /// Restored clusters that have become the owner without a claim.
     pub successions: u64,
     pub claims: u64,
+    /// Claims that were repeated, because the first one has revealed a clone.
+    pub second_claims: u64,
     /// Runs that have moved to another history.
     pub moves: u64,
     /// Objects that were pruned.
@@ -175,6 +177,7 @@ impl World {
         let status = self.settle()?.remove(&at);
         // Clones stay in a history that a claim has ended, and leave it only when it counts again.
         if was_ended && matches!(status, Some(TargetStatus::Disputed(_))) {
+            self.report.second_claims += 1;
             return self.claim(at);
         }
         ensure(matches!(status, Some(TargetStatus::Owner(_))), Checker::Backup, || {

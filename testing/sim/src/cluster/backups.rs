@@ -62,6 +62,8 @@ pub(super) struct Backups {
     store: Store,
     /// Whether all members ship, as to a directory.
     is_shared_by_all: bool,
+    /// The number of object sizes from which a shipper gets one: 2 kB, 4 kB, 8 kB and so on.
+    object_sizes: u64,
     faults: Faults,
     bug: Option<ClusterBug>,
     processes: BTreeMap<HostIndex, Process>,
@@ -120,6 +122,7 @@ impl Backups {
         Self {
             store: Store::new(Arc::clone(&target) as _, keys.unwrap_or_default()),
             is_shared_by_all,
+            object_sizes: 7,
             faults: Faults::new(&mut random),
             random,
             clock,
@@ -130,6 +133,10 @@ impl Backups {
             commit_times: Vec::new(),
             report: BackupReport::default(),
         }
+    }
+
+    pub(super) fn with_smallest_objects(random: Random) -> Self {
+        Self { object_sizes: 1, ..Self::new(random, None) }
     }
 
     fn start_process(&mut self, member: &mut Stepped, incarnation: u64) -> Process {
@@ -180,7 +187,8 @@ impl Backups {
                 log_interval: process.log_interval,
                 full_interval: Duration::from_secs(2 + self.random.below(20)),
                 max_log_bytes: 64 << 10,
-                object_bytes: NonZeroU64::MIN.saturating_add(2000 << self.random.below(7)),
+                object_bytes: NonZeroU64::MIN
+                    .saturating_add(2000 << self.random.below(self.object_sizes)),
                 merging: Merging {
                     max_count: [0, 3, 10][self.random.index(3)],
                     uses_windows: !self.is_shared_by_all,

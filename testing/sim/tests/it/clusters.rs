@@ -11,7 +11,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use pintle_sim::{
-    BackupReport, Case, ClusterPlan, ClusterReport, Scenario, measure_failover, run_cluster,
+    BackupReport, Case, ClusterPlan, ClusterReport, Scenario, Script, measure_failover,
+    run_cluster, run_script,
 };
 
 use crate::many_seeds::{run_all, seeds};
@@ -60,8 +61,8 @@ fn a_cluster_restores_its_backups_after_a_prune() {
 }
 
 #[test]
-fn a_cluster_restores_its_backups_after_a_stalled_upload() {
-    reach_case(58_273_809, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.stalls));
+fn an_idle_member_uploads_a_large_base_before_the_run_ends() {
+    run_all(0..4, |seed| run_script(seed, Script::LateLargeBase));
 }
 
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.

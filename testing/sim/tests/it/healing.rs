@@ -1,7 +1,8 @@
 //! Recorded seeds of the cluster simulation in which members join and heal by themselves.
 
-use pintle_sim::{Case, ClusterPlan, run_cluster};
+use pintle_sim::{Case, ClusterPlan, Script, run_script};
 
+use crate::many_seeds::run_all;
 use crate::recorded::reach_cluster_case;
 
 #[track_caller]
@@ -71,7 +72,5 @@ fn the_rules_hold_whatever_the_operator_does() {
 
 #[test]
 fn a_voter_that_is_removed_during_its_start_does_not_count_as_a_learner() {
-    // This case is too rare to find a new seed for it, so nothing checks that this one reaches it.
-    let seed = 58_276_260;
-    run_cluster(seed, ClusterPlan::mixed(seed)).unwrap();
+    run_all(0..4, |seed| run_script(seed, Script::RemovalDuringStart));
 }

@@ -7,12 +7,13 @@
 use pintle_sim::{TargetBug, TargetReport, run_shared_target};
 
 use crate::many_seeds::{run_all, seeds};
+use crate::recorded::reach_case;
 
 #[test]
 fn clusters_that_share_a_target_keep_the_three_guarantees() {
     let reports = run_all(seeds(12), |seed| run_shared_target(seed, None));
     let counts = |report: &TargetReport| {
-        let TargetReport { healthy_restores, refusals, successions, claims, moves, pruned } =
+        let TargetReport { healthy_restores, refusals, successions, claims, moves, pruned, .. } =
             *report;
         [healthy_restores, refusals, successions, claims, moves, pruned]
     };
@@ -23,7 +24,7 @@ fn clusters_that_share_a_target_keep_the_three_guarantees() {
 
 #[test]
 fn a_second_claim_ends_a_dispute_with_a_clone_that_an_earlier_claim_has_hidden() {
-    run_shared_target(80, None).unwrap_or_else(|violation| panic!("{violation}"));
+    reach_case(80, |seed| Ok(run_shared_target(seed, None)?.second_claims));
 }
 
 #[test]

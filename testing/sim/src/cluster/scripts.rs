@@ -1,0 +1,92 @@
+//! Fixed steps into situations that are too rare for random faults. The seed chooses only the
+//! options and delays, and a script fails unless it reaches its situation.
+
+use std::time::Duration;
+
+use pintle_node::MemberId;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+
+use super::backups::Backups;
+use super::{Cluster, ClusterPlan, Healing, Scenario};
+use crate::violation::{CheckResult, Checker, Violation, ensure};
+
+/// A situation that a script reaches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Script {
+    /// A voter applies its own removal before the last step of its start, which checks its role.
+    RemovalDuringStart,
+    /// An idle sole member begins a base of hundreds of parts just before the backups are checked.
+    LateLargeBase,
+}
+
+/// Runs a script on a cluster without clients and faults.
+pub fn run_script(seed: u64, script: Script) -> Result<(), Violation> {
+    let done = match script {
+        Script::RemovalDuringStart => remove_voter_during_start(seed),
+        Script::LateLargeBase => upload_late_large_base(seed),
+    };
+    done.map_err(|(checker, what)| Violation { seed, action: 0, checker, what })
+}
+
+fn start_cluster(seed: u64, members: usize) -> CheckResult<Cluster> {
+    let plan = ClusterPlan {
+        time: Duration::ZERO,
+        members: Some(members),
+        scenario: Scenario::NoFaults,
+        healing: Healing::MinorityLoss,
+        ..ClusterPlan::default()
+    };
+    let mut cluster = Cluster::new(seed, plan)?;
+    (cluster.is_calm, cluster.recovering) = (true, true);
+    cluster.add_initial_healers();
+    (0..members).try_for_each(|host| cluster.start(host))?;
+    // A new leader refuses removals until it has been connected to the others for five seconds.
+    cluster.run_until(Duration::from_secs(10))?;
+    cluster.wait_until_whole()?;
+    Ok(cluster)
+}
+
+fn remove_voter_during_start(seed: u64) -> CheckResult {
+    let mut cluster = start_cluster(seed, 3)?;
+    let host = cluster.leader().expect("a cluster without faults has a leader");
+    let id = MemberId(cluster.hosts[host].id);
+    let runs_after_removal = |cluster: &Cluster| {
+        cluster.hosts[host].member.as_ref().is_some_and(|it| it.views().members.is_removed(id))
+    };
+    cluster.dismiss(host)?;
+    let end = cluster.now() + Duration::from_secs(5);
+    while !cluster.committed_state.is_removed(id.0) {
+        let event = cluster.events.next(end).expect("the removal is committed in time");
+        cluster.handle_event(event)?;
+    }
+    // The leader is the first to know. The others would stop it as soon as they know too.
+    (0..3).for_each(|other| cluster.network.cut(other, host));
+    cluster.wait_until("the voter has applied its removal", runs_after_removal)?;
+
+    // This makes its process repeat the last step of a start.
+    cluster.healers[host].is_settled = false;
+    cluster.wait_until("the removed voter has checked its role", |it| {
+        runs_after_removal(it) && it.healers[host].is_settled
+    })?;
+    ensure(cluster.healers[host].is_learner == Some(false), Checker::Healing, || {
+        "the removed voter counts as a learner".to_owned()
+    })
+}
+
+fn upload_late_large_base(seed: u64) -> CheckResult {
+    const KEYS: i64 = 100;
+    let mut cluster = start_cluster(seed, 1)?;
+    for key in 0..KEYS {
+        // Random values cannot be compressed, so each fills three of the smallest objects.
+        let value = (0..6000).map(|_| cluster.random.next_u64() as u8).collect();
+        let put = PutRequest { key: key.to_string().into(), value, ..PutRequest::default() };
+        let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
+        let member = cluster.hosts[0].member.as_mut().expect("the member runs");
+        cluster.committed_state.record_proposal(member.propose(request.clone()), request)?;
+        cluster.step(0)?;
+    }
+    cluster.wait_until("all keys are written", |it| it.committed_state.model.revision() > KEYS)?;
+    cluster.backups = Some(Backups::with_smallest_objects(cluster.random.split()));
+    cluster.check_backups()?;
+    ensure(cluster.report.backups.restores > 0, Checker::Backup, || "no restore ran".to_owned())
+}
