@@ -99,6 +99,11 @@ struct Poller {
 }
 
 impl Poller {
+    fn new(hub: &Hub, number: usize) -> Self {
+        let random = XorShift(number as u64 + 5);
+        Self { stream: hub.open_stream(), active: Vec::new(), done: Vec::new(), random }
+    }
+
     fn create(&mut self, compacted: i64) {
         let from = self.random.below(KEYS);
         let to = (from + 1 + self.random.below(KEYS)).min(KEYS);
@@ -225,21 +230,20 @@ fn run(compaction_distance: Option<i64>) -> (Vec<Event>, Vec<ReceivedEvents>) {
     let received: Vec<ReceivedEvents> = thread::scope(|scope| {
         let pollers: Vec<_> = (0..POLLERS)
             .map(|at| {
-                let poller = Poller {
-                    stream: hub.open_stream(),
-                    active: Vec::new(),
-                    done: Vec::new(),
-                    random: XorShift(at as u64 + 5),
-                };
+                let poller = Poller::new(&hub, at);
                 let (store, end, begin) = (&store, &end, &begin);
                 scope.spawn(move || poller.run(store, end, begin))
             })
             .collect();
         let hub = &hub;
+        // This watcher falls behind, however the threads are scheduled.
+        let mut late = Poller::new(hub, POLLERS);
+        late.watch(watch_range(&key_name(0), &key_name(KEYS)));
         scope.spawn(|| read_history(hub));
         begin.wait();
         publish(&store, hub, &end, compaction_distance);
-        pollers.into_iter().flat_map(|poller| poller.join().unwrap()).collect()
+        let late = late.run(&store, &end, &Barrier::new(1));
+        pollers.into_iter().flat_map(|poller| poller.join().unwrap()).chain(late).collect()
     });
     let end = end.into_inner();
     store.compact(0);
@@ -257,12 +261,13 @@ fn watchers_on_other_threads_receive_every_event() {
     let (history, received) = run(None);
     assert!(received.iter().all(|received| received.cancelled.is_none()));
     let all = received.iter().filter(|received| received.revisions.len() == history.len()).count();
-    assert!(all >= POLLERS, "only {all} watchers received all events");
+    assert!(all > POLLERS, "only {all} watchers received all events");
 }
 
 #[test]
 fn watchers_on_other_threads_are_cancelled_when_compaction_passes_them() {
     let (_, received) = run(Some(60));
+    assert!(received.iter().any(|received| received.cancelled.is_some()));
     for received in received.iter().filter(|received| received.cancelled.is_some()) {
         let next = received.revisions.last().map_or(received.from, |last| last.main + 1);
         assert!(Some(next) < received.cancelled, "only unsynced watchers can be cancelled");
