@@ -86,6 +86,11 @@ impl Debian {
         run(self.add_script(&mut command, script))
     }
 
+    /// Checks that none of these paths exists, not even as a broken link. They may have wildcards.
+    fn assert_absent(&self, paths: &str) {
+        assert_eq!(self.run(&format!("ls -d {paths} 2>/dev/null || true")), "");
+    }
+
     fn write(&self, path: &str, text: &str) {
         let path = self.root.join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -183,7 +188,7 @@ fn the_package_continues_with_the_data_and_settings_of_debians_etcd() {
     debian.run("dpkg --remove pintle && dpkg --purge pintle");
     assert_eq!(debian.run(list), data);
     assert_eq!(debian.read("etc/default/etcd"), settings);
-    debian.run("! ls /usr/bin/etcd* /usr/bin/pintle /etc/systemd/system/etcd.service");
+    debian.assert_absent("/usr/bin/etcd* /usr/bin/pintle /etc/systemd/system/etcd.service");
 
     // The sample config file continues with the same data.
     debian.run("dpkg --install /packages/pintle.deb");
@@ -274,7 +279,7 @@ fn the_rpm_can_be_installed_upgraded_and_removed() {
     rpm(&["--erase", "pintle"]);
     assert_eq!(debian.run(list), data);
     assert_eq!(debian.read("etc/etcd/etcd.conf"), settings);
-    debian.run("! ls -d /usr/bin/etcd* /usr/bin/pintle /usr/share/pintle /usr/share/doc/pintle");
+    debian.assert_absent("/usr/bin/etcd* /usr/bin/pintle /usr/share/pintle /usr/share/doc/pintle");
 }
 
 #[test]
