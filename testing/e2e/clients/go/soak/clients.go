@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log"
 	"math/rand/v2"
 	"os"
 	"sync"
@@ -27,6 +28,9 @@ const (
 	objectsPerController = 100
 	leaseSeconds         = 15
 	historySeconds       = 30
+	// The longest time between two acknowledged writes of a controller, also during a disturbance.
+	// An election can take two seconds.
+	maxWriteGap = 3 * time.Second
 )
 
 var (
@@ -116,8 +120,22 @@ func byKey(reply *clientv3.GetResponse) map[string]*mvccpb.KeyValue {
 
 // A controller is the only writer of its objects, so it knows what the cluster must have.
 type controller struct {
-	prefix  string
-	objects [objectsPerController]*mvccpb.KeyValue
+	prefix    string
+	objects   [objectsPerController]*mvccpb.KeyValue
+	lastWrite time.Time
+}
+
+// checkGap limits the time since the previous write, which may include a new connection.
+func (c *controller) checkGap() {
+	if !c.lastWrite.IsZero() {
+		gap := time.Since(c.lastWrite).Round(time.Millisecond)
+		if gap > maxWriteGap {
+			fail("no write to %s was acknowledged for %v", c.prefix, gap)
+		} else if gap > maxWriteGap/3 {
+			log.Printf("a gap of %v between two writes to %s", gap, c.prefix)
+		}
+	}
+	c.lastWrite = time.Now()
 }
 
 func (c *controller) work(ctx context.Context, client *clientv3.Client, random *rand.Rand) {
@@ -130,6 +148,7 @@ func (c *controller) work(ctx context.Context, client *clientv3.Client, random *
 			value = nil
 		}
 		*place = update(client, *place, value)
+		c.checkGap()
 	}
 	stored := byKey(list(client, c.prefix))
 	for _, object := range c.objects {
@@ -234,6 +253,17 @@ func takeLocks(ctx context.Context, client *clientv3.Client, random *rand.Rand) 
 	}
 }
 
+func compact(client *clientv3.Client, revision int64) {
+	compacting.Lock()
+	call("compact", func(ctx context.Context) (any, error) {
+		if _, err := client.Compact(ctx, revision); !errors.Is(err, rpctypes.ErrCompacted) {
+			return nil, err
+		}
+		return nil, nil
+	})
+	compacting.Unlock()
+}
+
 // A compactor compacts each second, as Kubernetes does every five minutes.
 type compactor struct{ revisions []int64 }
 
@@ -243,14 +273,7 @@ func (c *compactor) work(ctx context.Context, client *clientv3.Client, _ *rand.R
 		if len(c.revisions) <= historySeconds {
 			continue
 		}
-		compacting.Lock()
-		call("compact", func(ctx context.Context) (any, error) {
-			if _, err := client.Compact(ctx, c.revisions[0]); !errors.Is(err, rpctypes.ErrCompacted) {
-				return nil, err
-			}
-			return nil, nil
-		})
-		compacting.Unlock()
+		compact(client, c.revisions[0])
 		c.revisions = c.revisions[1:]
 	}
 }

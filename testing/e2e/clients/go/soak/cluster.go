@@ -27,6 +27,12 @@ const (
 	quotas    = "- prefix: /registry/*/\n  bytes: 100MB\n- prefix: /tenants/*/\n  keys: 1000\n"
 )
 
+// The settings that the leak check changes.
+var (
+	catchUpEntries = 500
+	hasBackups     = true
+)
+
 type member struct {
 	name, address string
 	isLearner     bool
@@ -93,23 +99,29 @@ func awaitURL(url string) {
 	})
 }
 
-func formCluster() {
-	check(os.MkdirAll(bucketDir, 0o700))
-	spawn("minio", "minio", "server", "minio", "--address=127.0.0.1:9000")
-	awaitURL("http://127.0.0.1:9000/minio/health/cluster")
+func formCluster(program string) {
+	if hasBackups {
+		check(os.MkdirAll(bucketDir, 0o700))
+		spawn("minio", "minio", "server", "minio", "--address=127.0.0.1:9000")
+		awaitURL("http://127.0.0.1:9000/minio/health/cluster")
+	}
 	check(os.WriteFile("quotas.yml", []byte(quotas), 0o600))
 	must(run("init", "prod", "m1=127.0.0.11", "m2=127.0.0.12", "m3=127.0.0.13"))
 	must(run("cert", "member", "prod", "edge=127.0.0.14"))
 	must(run("context", "use", "prod"))
 	for _, member := range members[:3] {
-		member.start(*oldPintle, "--initial-cluster="+founders)
+		member.start(program, "--initial-cluster="+founders)
 	}
-	members[3].start(*oldPintle, "--join="+peerURLs)
+	for _, learner := range members[3:] {
+		learner.start(program, "--join="+peerURLs)
+	}
 	for _, member := range members {
 		member.awaitReady()
 	}
 	must(run("user", "add", "root", "--no-password"))
 	must(run("user", "add", "tenant:"+password))
+	must(run("role", "add", "root"))
+	must(run("user", "grant-role", "root", "root"))
 	must(run("auth", "enable"))
 	for user, prefix := range map[string]string{"kube": "/registry/", "tenant": "/tenants/"} {
 		must(run("cert", "client", "prod", user))
@@ -121,6 +133,22 @@ func (m *member) url() string        { return "https://" + m.address + ":2379" }
 func (m *member) metricsURL() string { return "http://" + m.address + ":2381" }
 func (m *member) dataDir() string    { return m.name + ".etcd" }
 func (m *member) awaitReady()        { awaitURL(m.metricsURL() + "/readyz") }
+
+func (m *member) metric(name string) int {
+	return int(numberAfter("\n"+name+" ", must(get(m.metricsURL()+"/metrics"))))
+}
+
+// memoryMiB returns the resident memory without the pages of files.
+func (m *member) memoryMiB() float64 {
+	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", m.process.Process.Pid)))
+	return numberAfter("RssAnon:", string(status)) / 1024
+}
+
+func numberAfter(label, text string) (number float64) {
+	_, rest, _ := strings.Cut(text, label)
+	must(fmt.Sscan(rest, &number))
+	return number
+}
 
 // clientFlags returns the options with which a member serves clients, with a host's certificate.
 func (m *member) clientFlags(host string) string {
@@ -136,12 +164,12 @@ func (m *member) start(program, cluster string) {
 		--peer-cert-file=%[3]s/peer.crt --peer-key-file=%[3]s/peer.key
 		--peer-trusted-ca-file=%[3]s/peer-ca.crt
 		--join-cert=%[3]s/join.crt --join-key=%[3]s/join.key --join-cacert=%[3]s/ca.crt
-		--quota-file=quotas.yml --snapshot-count=500 --snapshot-catchup-entries=500 --max-wals=1
+		--quota-file=quotas.yml --snapshot-count=500 --snapshot-catchup-entries=%[4]d --max-wals=1
 		--auth-token-ttl=60 --bcrypt-cost=4 `,
-		m.name, "https://"+m.address+":2380", "prod/hosts/"+m.name+"/pki")
+		m.name, "https://"+m.address+":2380", "prod/hosts/"+m.name+"/pki", catchUpEntries)
 	if m.isLearner {
 		flags += "--auto-promote=false --learner-serves-clients"
-	} else {
+	} else if hasBackups {
 		flags += fmt.Sprintf(`--backup-url=%s %s --backup-full-interval=%s --backup-keep-daily=1
 			--backup-verify-interval=%s --backup-retention=%s`,
 			backupURL, backupKey, baseInterval, 4*baseInterval, 28*baseInterval)

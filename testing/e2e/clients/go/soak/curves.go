@@ -30,11 +30,7 @@ func newCurves(m *member) curves {
 	process := fmt.Sprintf("/proc/%d/", m.process.Process.Pid)
 	entries := func(dir string) float64 { return float64(len(must(os.ReadDir(process + dir)))) }
 	return curves{
-		{name: "memory, MiB", margin: 0.05, measure: func() (kibibytes float64) {
-			_, rest, _ := strings.Cut(string(must(os.ReadFile(process+"status"))), "RssAnon:")
-			must(fmt.Sscan(rest, &kibibytes))
-			return kibibytes / 1024
-		}},
+		{name: "memory, MiB", margin: 0.05, measure: m.memoryMiB},
 		{name: "threads", margin: 0.05, measure: func() float64 { return entries("task") }},
 		{name: "descriptors", margin: 0.05, measure: func() float64 { return entries("fd") }},
 		{name: "files", margin: 0.1, measure: func() float64 { return sizeOf(m.dataDir()).files }},

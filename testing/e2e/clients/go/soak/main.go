@@ -3,6 +3,9 @@
 //
 // It fails if a client loses a write, an event or a lease, if a restore differs from the cluster,
 // if anything warns while nothing is wrong, or if a curve of the oldest member keeps rising.
+// While the operator disturbs a member, writes must go on, and logs may have only known warnings.
+//
+// With -writes, it runs the leak check of leak.go instead, for testing/e2e/long/leak.
 package main
 
 import (
@@ -24,6 +27,7 @@ var (
 	duration   = flag.Duration("time", time.Hour, "the time after the upgrade")
 	seed       = flag.Uint64("seed", 1, "the seed of the operator and the clients")
 	plantsLeak = flag.Bool("leak", false, "never close a client, which the curves must show")
+	leakWrites = flag.Int("writes", 0, "run the leak check instead, with this many writes after its warm-up")
 )
 
 // The time after which something that should take seconds counts as stuck.
@@ -73,11 +77,24 @@ func pause(ctx context.Context, length time.Duration) bool {
 
 func main() {
 	flag.Parse()
+	if *leakWrites > 0 {
+		checkForLeaks()
+	} else {
+		soak()
+	}
+	log.Printf("%d writes, %d events, %d locks, %d clients; %d failures",
+		writes.Load(), events.Load(), locks.Load(), connections.Load(), failures.Load())
+	if failures.Load() > 0 {
+		os.Exit(1)
+	}
+}
+
+func soak() {
 	random := rand.New(rand.NewPCG(*seed, 0))
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	disturb("form a cluster of the old build, and upgrade it", func() {
-		formCluster()
+		formCluster(*oldPintle)
 		startClients(ctx, &running)
 		time.Sleep(2 * baseInterval)
 		for _, member := range members {
@@ -97,9 +114,4 @@ func main() {
 	drill()
 	checkLogs()
 	curves.checkLevel()
-	log.Printf("%d writes, %d events, %d locks, %d clients; %d failures",
-		writes.Load(), events.Load(), locks.Load(), connections.Load(), failures.Load())
-	if failures.Load() > 0 {
-		os.Exit(1)
-	}
 }

@@ -46,12 +46,7 @@ func operate(ctx context.Context, random *rand.Rand) {
 	}
 }
 
-func countLeaderChanges() (count int) {
-	metrics := must(get(members[0].metricsURL() + "/metrics"))
-	_, rest, _ := strings.Cut(metrics, "\netcd_server_leader_changes_seen_total ")
-	must(fmt.Sscan(rest, &count))
-	return count
-}
+func countLeaderChanges() int { return members[0].metric("etcd_server_leader_changes_seen_total") }
 
 func renewCertificates() {
 	log.Print("renew the certificates")

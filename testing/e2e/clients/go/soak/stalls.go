@@ -62,8 +62,7 @@ func recordStalls() {
 }
 
 func isWarningOfStall(message string, from, until time.Time) bool {
-	isInMessage := func(text string) bool { return strings.Contains(message, text) }
-	return slices.ContainsFunc(warningsOfStalls, isInMessage) && stalls.overlap(from, until)
+	return containsAny(message, warningsOfStalls) && stalls.overlap(from, until)
 }
 
 // isWarningOfSlowDisk returns whether diagnose reports slow syncs that the probes have seen too.

@@ -22,6 +22,42 @@ const settlingTime = 25 * time.Second
 // even during a disturbance.
 var alertsOfTheOperator = []string{"EtcdMemberRestarts", "EtcdMemberReplaced", "EtcdManyLeaderChanges"}
 
+// The only warnings and errors that a disturbance explains, by parts of their messages.
+var warningsOfDisturbances = []string{
+	// A member starts, and is not ready yet.
+	"simple token is not cryptographically signed", "Health check error",
+	"Running http and grpc server on single port", "--backup-retention is less than an hour",
+	"failed to publish local member",
+	// A starting member answers a probe late, and half of the delay counts as drift.
+	"prober found high clock drift",
+	// A member is away.
+	"TCP streaming connection with remote peer", "peer became inactive", "failed to get version",
+	"prober detected unhealthy status", "cannot reach a member", "rejected connection on",
+	"failed to send database snapshot",
+	// A start or a snapshot keeps the machine busy, which also explains warningsOfStalls.
+	"leader failed to send out heartbeat on time",
+	// The leader changes.
+	"became leader", "raft proposal dropped",
+	// A member has forgotten the tokens of its clients.
+	"invalid auth token",
+	// A member joins, or replaces itself.
+	"waiting to join the cluster", "waiting for the promotion of this learner",
+	"removed the old id of this member", "rejecting member add request",
+	"rejecting member remove request", "rejecting promote learner",
+}
+
+// hasCause returns whether the operator or a stall of the machine explains a line of a log.
+func hasCause(message string, at time.Time) bool {
+	if wasCalm(at, at) {
+		return isWarningOfStall(message, at, at)
+	}
+	return containsAny(message, warningsOfDisturbances) || containsAny(message, warningsOfStalls)
+}
+
+func containsAny(message string, parts []string) bool {
+	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(message, part) })
+}
+
 type period struct{ start, end time.Time }
 
 type periods struct {
@@ -52,7 +88,7 @@ func (p *periods) overlap(from, until time.Time) bool {
 
 var disturbances periods
 
-// disturb runs an action during which warnings and failed calls are expected.
+// disturb runs an action during which failed calls and some warnings are expected.
 func disturb(what string, action func()) {
 	log.Print(what)
 	end := disturbances.begin(time.Now())
@@ -147,9 +183,8 @@ func checkLogs() {
 			if time.Since(entry.Ts) < *duration/4 {
 				counts[entry.Msg]++
 			}
-			hasCause := !wasCalm(entry.Ts, entry.Ts) || isWarningOfStall(entry.Msg, entry.Ts, entry.Ts)
 			needsCause := entry.Level != "info" || strings.Contains(entry.Msg, "became leader")
-			if err != nil || (needsCause && !hasCause) {
+			if err != nil || (needsCause && !hasCause(entry.Msg, entry.Ts)) {
 				warnings[entry.Msg] = append(warnings[entry.Msg], member.name+": "+line)
 			}
 		}
