@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use lexopt::{Arg, ValueExt as _};
 
 use crate::outcome::Prerequisites;
@@ -22,14 +22,15 @@ use crate::outcome::Prerequisites;
 const USAGE: &str = "\
 usage: cargo xtask <task>
 
-  test [--ignored] [--require-all] [FILTER...]
+  test [-p CRATE] [--ignored] [--require-all] [FILTER...]
                       run the tests that need only this repository, or with --ignored those that
-                      need outside programs or root; a filter is a part of 'CRATE TEST'
+                      need outside programs or root; a filter is a part of 'CRATE TEST'; with -p,
+                      build only the tests of one crate, which is much quicker after an edit
   ci [--require-all] [STEP...]
                       run all tests and lints, or only these steps; with --require-all, fail
                       instead of skipping if a program or privilege is missing
-  qualify [CHECK...]  run the long checks that this commit has not passed yet, or only these, and
-                      write a report to target/qualify
+  qualify [CHECK...]  run the long checks that these sources have not passed yet, or only these,
+                      and record the results in testing/qualification.md
   tidy                check the layers of crates, the length of functions and files, line widths,
                       and links to documents
   codegen [--check]   generate crates/proto/src/generated from crates/proto/proto,
@@ -57,6 +58,7 @@ fn run() -> anyhow::Result<()> {
     let mut task: Option<String> = None;
     let mut check = false;
     let mut dist = dist::Options::default();
+    let mut package = None;
     let mut ignored = false;
     let mut prerequisites = Prerequisites::Optional;
     let mut values = Vec::new();
@@ -69,6 +71,10 @@ fn run() -> anyhow::Result<()> {
             }
             Arg::Value(name) if is("dist") && dist.part.is_none() => {
                 dist.part = Some(name.string()?);
+            }
+            Arg::Short('p') if is("test") => {
+                ensure!(package.is_none(), "-p is given twice: test one crate at a time");
+                package = Some(parser.value()?.string()?);
             }
             Arg::Long("ignored") if is("test") => ignored = true,
             Arg::Long("require-all") if is("test") || is("ci") => {
@@ -88,7 +94,7 @@ fn run() -> anyhow::Result<()> {
     let root = repository_root()?;
     match task.as_deref() {
         Some("test") => {
-            test::run(&root, &test::Options { ignored, filters: values, prerequisites })
+            test::run(&root, &test::Options { package, ignored, filters: values, prerequisites })
         }
         Some("ci") => ci::run(&root, &values, prerequisites),
         Some("qualify") => qualify::run(&root, &values),

@@ -24,7 +24,7 @@ use anyhow::{Context as _, ensure};
 
 use self::catalog::{Catalog, Test};
 use self::job_limit::JobLimit;
-use self::process::TestProcess;
+pub(crate) use self::process::TestProcess;
 pub(crate) use self::report::Report;
 use crate::command::cargo;
 use crate::outcome::{Outcome, Prerequisites};
@@ -38,6 +38,8 @@ const LONGEST: [&str; 4] = ["patroni", "kube_apiserver", "documented_commands", 
 /// The selection of tests.
 #[derive(Debug, Default)]
 pub(crate) struct Options {
+    /// The only crate whose tests are built, such as `node` or `pintle-node`.
+    pub(crate) package: Option<String>,
     /// Runs the tests that have prerequisites instead of those that have none.
     pub(crate) ignored: bool,
     /// Parts of names such as `e2e cluster::lease::a_lease_expires`. Without any, all names match.
@@ -54,7 +56,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> anyhow::Result<()> {
 
 /// Builds and runs the tests. Prints the output of each one that fails.
 pub(crate) fn run_tests(root: &Path, options: &Options) -> anyhow::Result<Report> {
-    let catalog = Catalog::build(root)?;
+    let catalog = Catalog::build(root, options.package.as_deref())?;
     for filter in &options.filters {
         let is_used = catalog.tests.iter().any(|test| test.full_name().contains(filter));
         ensure!(is_used, "no name of a test contains {filter:?}");
@@ -63,7 +65,7 @@ pub(crate) fn run_tests(root: &Path, options: &Options) -> anyhow::Result<Report
     let selected = select(&catalog.tests, options, &mut report);
     let hint = if options.ignored { "without" } else { "with" };
     ensure!(!selected.is_empty(), "no test to run: try {hint} --ignored\n{report}");
-    if !options.ignored && options.filters.is_empty() {
+    if !options.ignored && options.filters.is_empty() && options.package.is_none() {
         run_doc_tests(root, &mut report)?;
     }
     let logs = root.join("target/test-logs");

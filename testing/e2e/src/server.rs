@@ -73,7 +73,7 @@ fn own_program(package: &str, variable: &str) -> PathBuf {
     command.args(["build", "--bin", package, "--target-dir"]).arg(target);
     match profile.file_name().and_then(|name| name.to_str()) {
         // With a test among its targets, cargo selects the features that `cargo test` has built.
-        Some("debug") | None => command.args(["--workspace", "--test", "program"]),
+        Some("debug") | None => command.args(["--workspace", "--test=program", "--profile=test"]),
         Some(name) => command.args(["-p", package, "--profile", name]),
     };
     let status = command.current_dir(workspace_root()).status().expect("cargo can be started");

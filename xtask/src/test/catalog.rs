@@ -9,11 +9,14 @@ use serde_json::Value;
 
 use crate::command::{cargo, output_of, path_with_tools};
 
-/// The tests of the workspace.
+/// The crates whose tests are simulations, which would take too long without optimisation.
+const SIMULATIONS: [&str; 2] = ["testing/sim", "testing/oracle"];
+
+/// The tests of the workspace, or of one crate.
 pub(super) struct Catalog {
     pub(super) tests: Vec<Test>,
     /// The server under test: `$PINTLE_BIN`, or the one that was built with the tests.
-    server: PathBuf,
+    server: Option<PathBuf>,
     root: PathBuf,
 }
 
@@ -35,10 +38,14 @@ pub(super) struct Program {
 }
 
 impl Catalog {
-    /// Builds the test programs and the server, with one set of features, and lists the tests.
-    pub(super) fn build(root: &Path) -> anyhow::Result<Self> {
-        let mut build = cargo(root, "test --workspace --locked --tests --no-run");
-        let messages = output_of(build.arg("--message-format=json-render-diagnostics"))?;
+    /// Builds the test programs of one crate or of all, and lists their tests.
+    pub(super) fn build(root: &Path, package: Option<&str>) -> anyhow::Result<Self> {
+        let mut messages = String::new();
+        for arguments in build_commands(root, package)? {
+            let mut build = cargo(root, &arguments);
+            build.args(["--locked", "--message-format=json-render-diagnostics"]);
+            messages += &output_of(&mut build)?;
+        }
         let mut server = std::env::var_os("PINTLE_BIN").map(PathBuf::from);
         let mut tests = Vec::new();
         for line in messages.lines() {
@@ -53,7 +60,6 @@ impl Catalog {
                 server.get_or_insert(path);
             }
         }
-        let server = server.context("cargo has not built pintle")?;
         Ok(Self { tests, server, root: root.to_owned() })
     }
 
@@ -62,7 +68,8 @@ impl Catalog {
         let mut command = Command::new(&test.program.path);
         command.args([&test.name, "--exact", "--include-ignored", "--nocapture"]);
         command.current_dir(&test.program.directory).env("PATH", path_with_tools(&self.root));
-        command.env("PINTLE_BIN", &self.server).env("PINTLE_XTASK", std::env::current_exe()?);
+        command.envs(self.server.iter().map(|server| ("PINTLE_BIN", server)));
+        command.env("PINTLE_XTASK", std::env::current_exe()?);
         if test.ignore_reason.is_none() {
             command.env("PINTLE_NO_PREREQUISITES", "1");
         }
@@ -84,6 +91,30 @@ impl Program {
     }
 }
 
+/// Returns the arguments for each run of cargo that the tests need.
+fn build_commands(root: &Path, package: Option<&str>) -> anyhow::Result<Vec<String>> {
+    let Some(package) = package else {
+        // This also builds the server, with the same features as the tests.
+        return Ok(vec!["test --tests --no-run --workspace".to_owned()]);
+    };
+    let directory = crate_directory(root, package)?;
+    let profile = if SIMULATIONS.contains(&directory.as_str()) { "test" } else { "dev" };
+    let manifest = format!("--manifest-path={directory}/Cargo.toml");
+    let mut commands = vec![format!("test --tests --no-run --profile={profile} {manifest}")];
+    if directory == "testing/e2e" && std::env::var_os("PINTLE_BIN").is_none() {
+        commands.push("build -p pintle".to_owned());
+    }
+    Ok(commands)
+}
+
+/// Returns the directory of a crate, whose name may lack the prefix `pintle-`.
+fn crate_directory(root: &Path, package: &str) -> anyhow::Result<String> {
+    let names = [package, package.trim_start_matches("pintle-")].into_iter();
+    let mut paths = names.flat_map(|it| ["crates/", "testing/", ""].map(|at| format!("{at}{it}")));
+    let found = paths.find(|path| root.join(path).join("Cargo.toml").is_file());
+    found.with_context(|| format!("there is no crate {package:?}: see crates/ and testing/"))
+}
+
 fn list(program: Program) -> anyhow::Result<Vec<Test>> {
     let program = Rc::new(program);
     let names = |options: &[&str]| -> anyhow::Result<Vec<String>> {
@@ -103,4 +134,26 @@ fn list(program: Program) -> anyhow::Result<Vec<Test>> {
         Test { program: program.clone(), name, ignore_reason }
     };
     Ok(names(&[])?.into_iter().map(test).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tests_of_one_crate_are_optimised_only_if_they_are_simulations() {
+        let root = crate::repository_root().unwrap();
+        for (package, expected) in [
+            ("node", "dev --manifest-path=crates/node/"),
+            ("pintle-node", "dev --manifest-path=crates/node/"),
+            ("pintle", "dev --manifest-path=crates/pintle/"),
+            ("pintle-server", "dev --manifest-path=crates/pintle-server/"),
+            ("xtask", "dev --manifest-path=xtask/"),
+            ("sim", "test --manifest-path=testing/sim/"),
+        ] {
+            let commands = build_commands(&root, Some(package)).unwrap();
+            assert!(matches!(&commands[..], [only] if only.contains(expected)), "{commands:?}");
+        }
+        assert!(build_commands(&root, Some("nodes")).is_err());
+    }
 }

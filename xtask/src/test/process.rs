@@ -20,7 +20,7 @@ const GUARD: &str = "trap '' HUP; read -r line; kill -KILL 0";
 ///
 /// It shares a new process group with a guard, whose input is a pipe from this process. So nothing
 /// that the test has started outlives this value, even if this process is interrupted or killed.
-pub(super) struct TestProcess {
+pub(crate) struct TestProcess {
     child: Child,
     guard: Child,
     log: PathBuf,
@@ -29,16 +29,16 @@ pub(super) struct TestProcess {
 }
 
 /// A test that has ended.
-pub(super) struct EndedTest {
+pub(crate) struct EndedTest {
     /// `None` if it has reached its time limit.
-    status: Option<ExitStatus>,
-    pub(super) output: String,
-    pub(super) duration: Duration,
+    pub(crate) status: Option<ExitStatus>,
+    pub(crate) output: String,
+    pub(crate) duration: Duration,
 }
 
 impl TestProcess {
     /// Starts a test, whose output goes to the file `log`.
-    pub(super) fn start(
+    pub(crate) fn start(
         mut command: Command,
         log: PathBuf,
         time_limit: Duration,
@@ -52,6 +52,16 @@ impl TestProcess {
         let child =
             child.with_context(|| format!("starting {}", command.get_program().display()))?;
         Ok(Self { child, guard, log, started: crate::now(), time_limit })
+    }
+
+    /// Waits until the test has exited or reached its time limit.
+    pub(crate) fn wait(mut self) -> anyhow::Result<EndedTest> {
+        loop {
+            match self.poll()? {
+                Some(ended) => return Ok(ended),
+                None => super::pause(),
+            }
+        }
     }
 
     /// Returns the result if the test has exited or reached its time limit.
@@ -104,9 +114,7 @@ mod tests {
 
     fn run(command: Command) -> EndedTest {
         let dir = TempDir::new("process");
-        let mut process = TestProcess::start(command, dir.join("log"), Duration::MAX).unwrap();
-        process.child.wait().unwrap();
-        process.poll().unwrap().unwrap()
+        TestProcess::start(command, dir.join("log"), Duration::MAX).unwrap().wait().unwrap()
     }
 
     #[test]

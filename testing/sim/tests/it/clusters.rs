@@ -1,7 +1,7 @@
 //! Simulations of clusters without planted bugs. A long run:
 //!
 //! ```text
-//! PINTLE_SEEDS=10000 cargo test --release -p pintle-sim --test it clusters_recover -- --nocapture
+//! PINTLE_SEEDS=10000 cargo test --profile simulation -p pintle-sim clusters_recover -- --nocapture
 //! ```
 //!
 //! `PINTLE_FIRST_SEED` sets the first seed. Each seed chooses its options and faults. Add a

@@ -1,7 +1,7 @@
 //! Simulations in which two of three members lose acknowledged writes. A long run:
 //!
 //! ```text
-//! PINTLE_SEEDS=5000 cargo test --release -p pintle-sim --test it rollbacks
+//! PINTLE_SEEDS=5000 cargo test --profile simulation -p pintle-sim --test it rollbacks
 //! ```
 
 use pintle_sim::{Checker, Rollback, run_rollback};

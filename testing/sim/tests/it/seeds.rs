@@ -1,7 +1,7 @@
 //! Simulations of one member without planted bugs. A long run:
 //!
 //! ```text
-//! PINTLE_SEEDS=20000 cargo test --release -p pintle-sim --test it seeds -- --nocapture
+//! PINTLE_SEEDS=20000 cargo test --profile simulation -p pintle-sim seeds -- --nocapture
 //! ```
 //!
 //! `PINTLE_FIRST_SEED` sets the first seed. Odd seeds also use the v2 API. Add a separate test

@@ -1,7 +1,7 @@
 //! Several clusters with one backup target. A long run:
 //!
 //! ```text
-//! PINTLE_SEEDS=5000 cargo test --release -p pintle-sim --test it shared_target
+//! PINTLE_SEEDS=5000 cargo test --profile simulation -p pintle-sim --test it shared_target
 //! ```
 
 use pintle_sim::{TargetBug, TargetReport, run_shared_target};
