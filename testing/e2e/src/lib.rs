@@ -31,7 +31,7 @@
 //! | `PINTLE_PEER_3_3` | etcd 3.3 | `target/peers/bin-3.3.27/etcd` |
 //! | `PINTLE_PEER_3_2` | etcd 3.2 | `target/peers/bin-3.2.32/etcd` |
 //! | `PINTLE_VERSIONS` | versions of etcd to take over from, such as `3.2,3.3` | depends on the test |
-//! | `PINTLE_KUBERNETES` | directory of kube-apiserver | `target/peers/kubernetes-1.37.2` |
+//! | `PINTLE_KUBERNETES` | directory of kube-apiserver and kubeadm | `target/peers/kubelet` |
 //! | `PINTLE_HELM` | Helm | `helm` in `PATH` |
 //! | `PINTLE_DEBIAN_ROOT` | Debian system in which packages are installed | `target/debian-root` |
 //! | `PINTLE_CLIENTS` | directory of the clients in other languages | `target/clients` |
@@ -40,6 +40,7 @@
 //! | `PINTLE_ROUNDS` | number of rounds of the randomized tests | depends on the test |
 //! | `PINTLE_SEEDS`, `PINTLE_FIRST_SEED` | number of seeds of the twin run, and the first | |
 //! | `PINTLE_JOBS` | number of those seeds that run at the same time | 1 |
+//! | `PINTLE_SCHEDULE` | part of the names of the kept schedules to run | all |
 //!
 //! `TESTING.md` has the long runs, and the faults that a test can ask of a
 //! [`Cluster`].

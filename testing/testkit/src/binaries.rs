@@ -10,9 +10,9 @@ pub fn etcd_binary(name: &str) -> PathBuf {
     binary(name, "PINTLE_PEERS", "bin-3.7.1")
 }
 
-/// Returns the path of `kube-apiserver` or of its client `kubeclient`.
+/// Returns the path of `kube-apiserver` or `kubeadm`.
 pub fn kubernetes_binary(name: &str) -> PathBuf {
-    binary(name, "PINTLE_KUBERNETES", "kubernetes-1.37.2")
+    binary(name, "PINTLE_KUBERNETES", "kubelet")
 }
 
 /// Looks in the directory that the environment variable names, by default in

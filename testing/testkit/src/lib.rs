@@ -9,7 +9,7 @@
 //! | variable | meaning | default |
 //! |---|---|---|
 //! | `PINTLE_PEERS` | directory of etcd 3.7.1, etcdctl, etcdutl, bbolt | `target/peers/bin-3.7.1` |
-//! | `PINTLE_KUBERNETES` | directory of kube-apiserver | `target/peers/kubernetes-1.37.2` |
+//! | `PINTLE_KUBERNETES` | directory of kube-apiserver and kubeadm | `target/peers/kubelet` |
 //!
 //! It knows no other crate of the workspace.
 

@@ -4,8 +4,8 @@
 //! The API server calls Range, RangeStream (for lists without paging and filters), Txn, Compact,
 //! LeaseGrant, Status, and Watch with "require leader", previous values and progress requests.
 //!
-//! `testing/e2e/peers/kubernetes` has the newest available kube-apiserver, and a client that checks
-//! its answers. For a comparison, set `PINTLE_BIN` to an etcd binary.
+//! `testing/e2e/peers/kubernetes` has a client that checks the answers, and the kube-apiserver of
+//! the qualification. For a comparison, set `PINTLE_BIN` to an etcd binary.
 
 mod quotas;
 mod slow_disk;
@@ -18,6 +18,7 @@ use pintle_e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server};
 use serde_json::{Value, json};
 
 use crate::backups::{Backup, QUICK_UPLOADS, wait_for};
+use crate::clients::find_client;
 
 /// Time limit of the client, and of each of its milestones.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -39,6 +40,7 @@ fn kube_apiserver_keeps_thousands_of_objects_while_leaders_are_killed() {
         let done = printed.lines().any(|line| line.starts_with(milestone));
         assert!(done, "no line begins with {milestone:?}");
     }
+    programs.assert_streamed_lists(&printed);
     cluster.check_equal_hashes().unwrap();
     // Prints the calls that kube-apiserver makes.
     for at in cluster.running() {
@@ -59,7 +61,8 @@ fn kube_apiserver_runs_at_a_learner_under_leaders_of_pintle_and_etcd() {
     let mut apiserver = programs.start_apiserver(&cluster, &[learner], &authority);
     let client = programs.start_client(&apiserver, &cluster);
     // Only a member of pintle can follow the first leader.
-    kill_leaders(&mut cluster, client, &mut apiserver);
+    let printed = kill_leaders(&mut cluster, client, &mut apiserver);
+    programs.assert_streamed_lists(&printed);
     cluster.check_equal_hashes().unwrap();
 }
 
@@ -105,7 +108,7 @@ const MILESTONES: [&str; 6] = [
     "widgets: 2",
     "events have ended",
     "what is compacted is gone",
-    "store: listStream",
+    "store: create",
 ];
 
 /// Kills the leader while the client writes, and once more after it has restarted. Returns the
@@ -173,7 +176,17 @@ struct KubeApiserver {
 impl Programs {
     fn find() -> Self {
         let apiserver = pintle_e2e::kubernetes_binary("kube-apiserver");
-        Self { apiserver, client: pintle_e2e::kubernetes_binary("kubeclient") }
+        Self { apiserver, client: find_client("kubernetes").join("kubeclient") }
+    }
+
+    /// Checks in the output of the client that kube-apiserver has called RangeStream, if it can.
+    fn assert_streamed_lists(&self, printed: &str) {
+        let version = Command::new(&self.apiserver).arg("--version").output().unwrap().stdout;
+        if version.starts_with(b"Kubernetes v1.34.") {
+            eprintln!("skipping the assertion about streamed lists, which Kubernetes 1.34 lacks");
+        } else {
+            assert!(printed.contains("store: listStream"), "no list was streamed:\n{printed}");
+        }
     }
 
     /// Starts kube-apiserver on these members with the usual flags, but with short intervals for

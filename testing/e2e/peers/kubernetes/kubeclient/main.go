@@ -20,7 +20,6 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 )
@@ -89,9 +88,9 @@ func connect(ctx context.Context) *session {
 	}
 	objects, err := dynamic.NewForConfig(config)
 	must(err)
-	raw, err := discovery.NewDiscoveryClientForConfig(config)
+	raw, err := rest.UnversionedRESTClientFor(dynamic.ConfigFor(config))
 	must(err)
-	return &session{ctx: ctx, objects: objects, raw: raw.RESTClient()}
+	return &session{ctx: ctx, objects: objects, raw: raw}
 }
 
 func must(err error) {
@@ -216,7 +215,7 @@ func (s *session) requests() {
 		fmt.Printf("store: %-28s %6.0f, %7.2f ms each\n", operation, count,
 			sums[operation]/count*1000)
 	}
-	if counts["listStream"] == 0 || counts["create"] == 0 || size == 0 {
-		fail("no list was streamed, or nothing created, or the store's size is not known")
+	if counts["create"] == 0 || size == 0 {
+		fail("nothing was created, or the store's size is not known")
 	}
 }
