@@ -150,7 +150,10 @@ impl LinkProxy {
 
     /// Forwards data in both directions until one side closes its connection.
     async fn forward(&self, client: TcpStream, address: SocketAddr) -> std::io::Result<()> {
-        let Some(from) = self.connected_member(address) else { return Ok(()) };
+        // The lookup is slow. On the thread of the links, a burst of connections would stall all.
+        let proxy = self.clone();
+        let lookup = tokio::task::spawn_blocking(move || proxy.connected_member(address));
+        let Some(from) = lookup.await? else { return Ok(()) };
         let request = OneWay { direction: (from, self.member), faults: self.faults.clone() };
         let response = OneWay { direction: (self.member, from), faults: self.faults.clone() };
         if request.is_blocked() || response.is_blocked() {
@@ -257,14 +260,36 @@ mod tests {
     use super::*;
     use std::io::{Read as _, Write as _};
 
-    #[test]
-    fn a_delay_holds_data_back_without_slowing_its_sender() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
+    /// Returns links with one member, the address of its proxy, and its peer port.
+    fn link_to_this_process(runtime: &Handle) -> (Links, SocketAddr, std::net::TcpListener) {
         let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], pintle_testkit::free_port()));
         let links = Links::new();
-        links.add(runtime.handle(), address, peer.local_addr().unwrap()).unwrap();
+        links.add(runtime, address, peer.local_addr().unwrap()).unwrap();
         links.register_process(0, || Ok(Some(std::process::id()))).unwrap();
+        (links, address, peer)
+    }
+
+    #[test]
+    fn data_flows_while_the_member_of_a_new_connection_is_looked_up() {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).enable_all().build().unwrap();
+        let (links, address, peer) = link_to_this_process(runtime.handle());
+        let mut sender = std::net::TcpStream::connect(address).unwrap();
+        let (mut receiver, _) = peer.accept().unwrap();
+        receiver.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let _lookups_wait = links.pids.lock().unwrap();
+        let _second = std::net::TcpStream::connect(address).unwrap();
+        for _ in 0..10 {
+            sender.write_all(b"x").unwrap();
+            receiver.read_exact(&mut [0]).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_delay_holds_data_back_without_slowing_its_sender() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (links, address, peer) = link_to_this_process(runtime.handle());
         links.delay_all(Duration::from_secs(3600));
         let mut sender = std::net::TcpStream::connect(address).unwrap();
         sender.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
