@@ -80,7 +80,7 @@ fn pintle_replaces_etcd_in_the_static_pod_of_kubeadm() {
     host.run(guide.block("return"));
     restart_pod(host, &etcd);
     host.run("until curl --fail http://127.0.0.1:2381/readyz; do sleep 1; done");
-    host.run("! curl http://127.0.0.1:2381/metrics | grep ^pintle_");
+    assert!(!host.run("curl --fail http://127.0.0.1:2381/metrics").contains("\npintle_"));
     assert_eq!(host.run(&read_and_write), "2\nOK\n");
     for tested in ["identity", "external-check", "external", "tag", "untag"] {
         guide.block(tested);
