@@ -1,119 +1,143 @@
 //! The twin run: clients suffer no more with pintle than with etcd, whatever goes wrong.
 //!
-//! A seed gives a `schedule` of faults. `run` applies it to three members of pintle and to three of
-//! etcd, under the clients of `testing/e2e/clients/go/twin`. Both clusters run at the same time, so
-//! that a busy machine slows both. `outcome` checks what the clients have seen, and `judge`
-//! compares what they have suffered.
+//! A `schedule` of faults comes from a seed, or is `kept` because it has failed before. `run`
+//! applies it to three members of pintle and to three of etcd, under the clients of
+//! `testing/e2e/clients/go/twin`. Both clusters run at the same time, so that a busy machine slows
+//! both. `outcome` checks what the clients have seen, and `comparison` what they have suffered. A
+//! `trial` replays the schedule until the `judge` has a verdict, which allows for the `accepted`
+//! differences.
 
+mod accepted;
+mod comparison;
 mod judge;
+mod kept;
 mod outcome;
 mod run;
 mod schedule;
+mod trial;
 
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Mutex;
 
-use anyhow::{Context as _, anyhow};
 use pintle_e2e::{Server, TempDir};
 
 use crate::clients::find_client;
-use judge::{Margins, Pair, Verdict};
-use schedule::{Fault, Role, Schedule};
+use comparison::Margins;
+use judge::{Judge, Verdict};
+use run::Programs;
+use schedule::{Fault, Schedule};
+use trial::Trial;
 
 /// The seeds without a long run. Their schedules need little CPU time and memory.
 const FIXED_SEEDS: [u64; 2] = [1, 6];
 
+const JUDGE: Judge = Judge { margins: Margins::Normal, were_lost_before: false };
+const JUDGE_OF_KEPT: Judge = Judge { were_lost_before: true, ..JUDGE };
+
 #[test]
 #[ignore = "needs etcd and the Go client"]
 fn clients_suffer_no_more_than_with_etcd() {
-    let (pintle, etcd) = Server::pintle_and_etcd();
-    let programs = Programs { pintle, etcd, client: find_client("go").join("twinclient") };
-    let (seeds, margins) = match pintle_e2e::long_run_seeds() {
-        Some(seeds) => (seeds, Margins::Normal),
-        None => (FIXED_SEEDS.to_vec(), Margins::Wide),
+    let Some(seeds) = pintle_e2e::long_run_seeds() else {
+        let judge = Judge { margins: Margins::Wide, ..JUDGE };
+        let schedules = FIXED_SEEDS.map(generate).to_vec();
+        return assert_trials(Server::pintle(), judge, schedules, Trial::has_passed);
     };
-    let logs = TempDir::new("twin-logs");
-    let (queue, failures) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
-    let next_seed = || queue.lock().unwrap().next().copied();
-    std::thread::scope(|scope| {
-        for _ in 0..pintle_e2e::jobs() {
-            scope.spawn(|| {
-                while let Some(seed) = next_seed() {
-                    if let Err(report) = check_seed(&programs, seed, margins, logs.path()) {
-                        failures.lock().unwrap().push((seed, report));
-                    }
-                }
-            });
+    assert_trials(Server::pintle(), JUDGE, seeds.into_iter().map(generate).collect(), |trial| {
+        if trial.verdict_is(Verdict::has_failed) {
+            kept::add(&kept::path(), &trial.name, &trial.schedule).unwrap();
         }
+        trial.has_passed()
     });
-    let mut failures = failures.into_inner().unwrap();
-    failures.sort();
-    failures.iter().for_each(|(_, report)| eprintln!("\n{report}"));
-    let failed: Vec<_> = failures.iter().map(|(seed, _)| seed).collect();
-    eprintln!("twin run: {} of {} seeds passed", seeds.len() - failed.len(), seeds.len());
-    assert!(failed.is_empty(), "these seeds failed: {failed:?}; repeat one with PINTLE_SEED");
 }
 
-struct Programs {
-    pintle: Server,
-    etcd: Server,
-    client: PathBuf,
+#[test]
+#[ignore = "long run: the schedules that have failed before"]
+fn kept_schedules_pass() {
+    assert_trials(Server::pintle(), JUDGE_OF_KEPT, selected_kept_schedules(), Trial::has_passed);
 }
 
-/// Runs a seed and prints one line about it. If it fails, returns the whole report, and leaves that
-/// and the logs of the members in a directory below `logs`.
-fn check_seed(programs: &Programs, seed: u64, margins: Margins, logs: &Path) -> Result<(), String> {
-    let schedule = if std::env::var_os("PINTLE_HEALING").is_some() {
-        Schedule::with_healing(seed)
+#[test]
+#[ignore = "long run: the calibration of the twin run"]
+fn etcd_is_not_worse_than_itself() {
+    let (judge, mut schedules) = match pintle_e2e::long_run_seeds() {
+        Some(seeds) => (JUDGE, seeds.into_iter().map(generate).collect()),
+        None => (JUDGE_OF_KEPT, selected_kept_schedules()),
+    };
+    // etcd serves a flipped bit, which fails at once, and it refuses the options of pintle.
+    schedules.retain(|(_, it)| !it.has(Fault::FlipBit) && !it.heals && !it.is_large);
+    let second_etcd = Server { name: "second-etcd", ..Server::etcd() };
+    assert_trials(second_etcd, judge, schedules, |trial| {
+        trial.verdict_is(|verdict| *verdict == Verdict::default())
+    });
+}
+
+#[test]
+#[ignore = "long run: the calibration of the twin run"]
+fn a_planted_fault_is_detected() {
+    let schedules = vec![("leader-hangs".to_owned(), "Pause at Leader 1-10 s".parse().unwrap())];
+    assert_trials(Server::pintle(), JUDGE, schedules.clone(), Trial::has_passed);
+
+    let dir = TempDir::new("twin-planted");
+    let (path, program) = (dir.join("slow-elections"), Server::pintle().path);
+    let script = format!("#!/bin/sh\nexec {program:?} \"$@\" --election-timeout=6000\n");
+    std::fs::write(&path, script).unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    assert_trials(Server { path, ..Server::pintle() }, JUDGE, schedules, |trial| {
+        trial.verdict_is(|verdict| !verdict.pintle_losses.is_empty())
+    });
+}
+
+/// Returns the kept schedules, or those whose names contain `PINTLE_SCHEDULE`.
+fn selected_kept_schedules() -> Vec<(String, Schedule)> {
+    let part = std::env::var("PINTLE_SCHEDULE").unwrap_or_default();
+    let mut schedules = kept::read(&kept::path()).unwrap();
+    schedules.retain(|(name, _)| name.contains(&part));
+    schedules
+}
+
+/// Returns the schedule of a seed, with a name.
+fn generate(seed: u64) -> (String, Schedule) {
+    if std::env::var_os("PINTLE_HEALING").is_some() {
+        (format!("healing-seed-{seed}"), Schedule::with_healing(seed))
     } else if std::env::var_os("PINTLE_LARGE").is_some() {
-        Schedule::with_large_store(seed)
+        (format!("large-seed-{seed}"), Schedule::with_large_store(seed))
     } else {
-        Schedule::new(seed)
-    };
-    let logs = logs.join(format!("seed-{seed}"));
-    let (start, mut pairs) = (pintle_e2e::now(), Vec::new());
-    let mut first_losses = None;
-    let verdict = loop {
-        match run_pair(programs, &schedule, &logs.join(format!("run-{}", pairs.len() + 1))) {
-            Ok(pair) => pairs.push(pair),
-            Err(error) => break Verdict::Failed(vec![format!("no result: {error:#}")]),
-        }
-        match judge::judge(&pairs, margins) {
-            Verdict::Repeat(reasons) => first_losses = Some(reasons.join("; ")),
-            verdict => break verdict,
-        }
-    };
-    let line = format!("seed {seed} ({} s; {schedule})", (pintle_e2e::now() - start).as_secs());
-    let Verdict::Failed(reasons) = verdict else {
-        match first_losses {
-            Some(losses) => eprintln!("{line}: ok at the second run, after {losses}"),
-            None => eprintln!("{line}: ok"),
-        }
-        std::fs::remove_dir_all(&logs).unwrap();
-        return Ok(());
-    };
-    let first = reasons[0].lines().next().unwrap_or_default();
-    eprintln!("{line}: FAILED: {first} (1 of {} reasons)", reasons.len());
-    let mut report = format!("PINTLE_SEED={seed}: {schedule}\n{}\n", reasons.join("\n"));
-    for (number, pair) in (1..).zip(&pairs) {
-        write!(report, "run {number}, as pintle/etcd:\n{pair}").unwrap();
+        (format!("seed-{seed}"), Schedule::new(seed))
     }
-    std::fs::create_dir_all(&logs).unwrap();
-    std::fs::write(logs.join("report.txt"), &report).unwrap();
-    Err(report)
 }
 
-fn run_pair(programs: &Programs, schedule: &Schedule, logs: &Path) -> anyhow::Result<Pair> {
-    let [pintle, etcd] = std::thread::scope(|scope| {
-        let threads = [&programs.pintle, &programs.etcd].map(|server| {
-            scope.spawn(move || run::run(programs, server, schedule, &logs.join(server.name)))
-        });
-        threads.map(|thread| thread.join().unwrap_or_else(|_| Err(anyhow!("the run panicked"))))
+/// Runs the schedules on a server and on etcd, `PINTLE_JOBS` at a time. Calls `check` after each
+/// trial, in this thread, and fails in the end if it has ever returned false.
+fn assert_trials(
+    server: Server,
+    judge: Judge,
+    schedules: Vec<(String, Schedule)>,
+    check: impl Fn(&Trial) -> bool,
+) {
+    assert!(!schedules.is_empty(), "no schedule is selected");
+    let client = find_client("go").join("twinclient");
+    let programs = Programs { pintle: server, etcd: Server::etcd(), client };
+    let logs = TempDir::new("twin-logs");
+    let queue = Mutex::new(schedules.into_iter());
+    let next_trial = || {
+        let schedule = queue.lock().unwrap().next()?;
+        Some(Trial::run(&programs, judge, schedule, logs.path()))
+    };
+    let (mut trials, mut reports) = (Vec::new(), Vec::new());
+    std::thread::scope(|scope| {
+        let (sender, finished) = std::sync::mpsc::channel();
+        for sender in vec![sender; pintle_e2e::jobs() as usize] {
+            let own_trials = std::iter::from_fn(next_trial);
+            scope.spawn(move || own_trials.for_each(|trial| sender.send(trial).unwrap()));
+        }
+        for trial in finished {
+            if !check(&trial) {
+                reports.push(trial.to_string());
+            }
+            trials.push(trial);
+        }
     });
-    let was_leader_cut_off = schedule.steps.iter().any(|step| {
-        matches!(step.fault, Fault::Isolate | Fault::CutIncoming | Fault::CutOutgoing)
-            && step.target.is_none_or(|role| role == Role::Leader)
-    });
-    Ok(Pair { pintle: pintle.context("pintle")?, etcd: etcd.context("etcd")?, was_leader_cut_off })
+    eprintln!("\n{}", reports.join("\n"));
+    trial::print_summary(&programs, judge.margins, &trials);
+    assert!(reports.is_empty(), "{} of {} schedules failed", reports.len(), trials.len());
 }

@@ -1,194 +1,179 @@
-//! The rule by which pintle is worse than etcd.
+//! The rule that tells a real difference from chance.
+//!
+//! A run has about 60 figures, so even etcd against itself loses some of them. A schedule with a
+//! lost figure is therefore replayed five times. A server is worse if it loses that figure again in
+//! at least four replays, and clearly so: its best value in these four must lose against the worst
+//! of the other server. A figure that varies widely on both servers does not do that.
+//!
+//! The replays end as soon as the result is certain.
 
-use std::fmt;
+use std::collections::BTreeSet;
 
-use super::outcome::Outcome;
+use super::accepted;
+use super::comparison::{Figure, Margins, Pair};
+use super::schedule::Schedule;
 
-/// The measure of the members that do not serve in the end.
-pub(super) const MEMBERS_DOWN: &str = "members down";
-/// The measure of the time that a job takes.
-pub(super) const JOB_TIME: &str = "time ms";
-
-/// The start of the names of the clients behind a balancer.
-const BALANCER: &str = "balancer";
-
-const LOST_LEASES: &str = "lost leases";
-const UNANSWERED: &str = "unanswered calls";
-
-/// All measures, with the amounts by which pintle may exceed etcd: normal and wide.
-///
-/// A client makes four writes and one list per second, and holds four leases. The normal margins
-/// stand for two to three seconds, by which two elections can differ.
-const MEASURES: [(&str, u64, u64); 9] = [
-    (LOST_LEASES, 2, 3),
-    ("failed writes", 8, 24),
-    ("failed lists", 3, 8),
-    (UNANSWERED, 8, 24),
-    ("write gap ms", 2_500, 7_000),
-    ("list gap ms", 3_000, 7_000),
-    ("watch gap ms", 2_500, 7_000),
-    (MEMBERS_DOWN, 0, 0),
-    (JOB_TIME, 5_000, 15_000),
-];
+const REPLAYS: usize = 5;
+/// The number of replays in which a server must lose a figure to be worse.
+const LOST_REPLAYS: usize = 4;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Margins {
-    Normal,
-    /// For a busy machine.
-    Wide,
+pub(super) struct Judge {
+    pub(super) margins: Margins,
+    /// Whether the schedules have been lost before. All their runs then count as replays, so that
+    /// one lucky run does not let them pass.
+    pub(super) were_lost_before: bool,
 }
 
-/// The outcomes of one schedule on both servers.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Pair {
-    pub(super) pintle: Outcome,
-    pub(super) etcd: Outcome,
-    /// Whether the first leader was cut off from both other members.
-    pub(super) was_leader_cut_off: bool,
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Verdict {
+    /// The lost or wrong data of pintle, or the reason why its run has no result.
+    pub(super) violations: Vec<String>,
+    /// The figures in which pintle is worse, without the accepted ones.
+    pub(super) pintle_losses: Vec<Figure>,
+    pub(super) etcd_losses: Vec<Figure>,
+    /// The name of the accepted difference that explains further losses of pintle.
+    pub(super) accepted: Option<&'static str>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Passed,
-    /// pintle was worse once for these reasons, which may be chance.
-    Repeat(Vec<String>),
-    /// The reasons, of which there is at least one.
-    Failed(Vec<String>),
-}
-
-/// Judges the runs of one seed. A violation of pintle fails at once. Otherwise, pintle must be
-/// clearly worse in two runs, in the same measure of the same client.
-pub(super) fn judge(pairs: &[Pair], margins: Margins) -> Verdict {
-    let violations: Vec<_> = pairs.iter().flat_map(|pair| pair.pintle.violations.clone()).collect();
-    if !violations.is_empty() {
-        return Verdict::Failed(violations);
+impl Verdict {
+    pub(super) fn has_failed(&self) -> bool {
+        !self.violations.is_empty() || !self.pintle_losses.is_empty()
     }
-    let mut reasons = Vec::new();
-    for (measure, normal, wide) in MEASURES {
-        let margin = match margins {
-            Margins::Normal => normal,
-            Margins::Wide => wide,
+}
+
+impl Judge {
+    /// Judges the runs of a schedule so far. Returns `None` if it needs another one.
+    pub(super) fn verdict(self, schedule: &Schedule, runs: &[Pair]) -> Option<Verdict> {
+        let violations = Vec::from_iter(runs.iter().flat_map(|run| run.pintle.violations.clone()));
+        if !violations.is_empty() {
+            return Some(Verdict { violations, ..Verdict::default() });
+        }
+        let of_pintle = |run: &Pair| run.losses(self.margins);
+        let of_etcd = |run: &Pair| run.swapped().losses(self.margins);
+        let difference = accepted::difference_in(schedule);
+        let not_accepted = |run: &Pair| match difference {
+            Some(difference) => of_pintle(&difference.subtract_from(run)),
+            None => of_pintle(run),
         };
-        for subject in pairs[0].pintle.measures.keys() {
-            if pairs.iter().all(|pair| pair.is_worse(subject, measure, margin)) {
-                let values = pairs.iter().map(|pair| pair.values(subject, measure));
-                let values = values.map(|(pintle, etcd)| format!("{pintle} (etcd {etcd})"));
-                let values = values.collect::<Vec<_>>().join(" and ");
-                reasons.push(format!("{subject}: {measure} {values}"));
-            }
-        }
-    }
-    match (reasons.is_empty(), pairs.len()) {
-        (true, _) => Verdict::Passed,
-        (false, 1) => Verdict::Repeat(reasons),
-        (false, _) => Verdict::Failed(reasons),
-    }
-}
-
-impl Pair {
-    fn values(&self, subject: &str, measure: &str) -> (u64, u64) {
-        (self.pintle.get(subject, measure), self.etcd.get(subject, measure))
+        let pintle_losses = self.repeated_losses(runs, not_accepted)?;
+        let has_accepted_losses = self.repeated_losses(runs, of_pintle)? != pintle_losses;
+        Some(Verdict {
+            violations,
+            pintle_losses,
+            etcd_losses: self.repeated_losses(runs, of_etcd)?,
+            accepted: difference.filter(|_| has_accepted_losses).map(|it| it.name),
+        })
     }
 
-    /// Returns whether pintle exceeds etcd by more than a margin. Two advantages of etcd come from
-    /// faults of its own, and do not count.
-    fn is_worse(&self, subject: &str, measure: &str, margin: u64) -> bool {
-        let (pintle, etcd) = self.values(subject, measure);
-        let etcd = match measure {
-            // etcd has refused calls at once because it has lost a leader that pintle has kept.
-            UNANSWERED if self.etcd.had_election && !self.pintle.had_election => return false,
-            // A leader of etcd renews leases for up to 2 s without a quorum, although a successor
-            // may let them expire.
-            LOST_LEASES if self.was_leader_cut_off && subject.ends_with("Leader") => return false,
-            // After a restart, chance decides to which member a balancer passes a client.
-            _ if subject.starts_with(BALANCER) => {
-                let clients = self.etcd.measures.keys().filter(|it| it.starts_with(BALANCER));
-                clients.map(|client| self.etcd.get(client, measure)).max().unwrap_or(0)
-            }
-            _ => etcd,
+    /// Returns the figures that were lost often enough, or `None` if the remaining replays decide
+    /// whether there are any.
+    fn repeated_losses(
+        self,
+        runs: &[Pair],
+        losses: impl Fn(&Pair) -> BTreeSet<Figure>,
+    ) -> Option<Vec<Figure>> {
+        let (suspects, replays) = match self.were_lost_before {
+            true => (runs.iter().flat_map(&losses).collect(), runs),
+            false => (losses(runs.first()?), &runs[1..]),
         };
-        pintle > etcd + margin
+        if suspects.is_empty() && !self.were_lost_before {
+            return Some(Vec::new());
+        }
+        let against_each = |own: &Pair| {
+            let against = |other: &Pair| losses(&Pair { etcd: other.etcd.clone(), ..own.clone() });
+            replays.iter().map(against).collect()
+        };
+        let table: Vec<_> = replays.iter().map(against_each).collect();
+        let count = |figure: &Figure| clearly_lost_replays(&table, figure);
+        let highest = suspects.iter().map(count).max().unwrap_or(0);
+        let remaining = REPLAYS - replays.len();
+        let is_certain = highest >= LOST_REPLAYS || highest + remaining < LOST_REPLAYS;
+        is_certain.then(|| suspects.into_iter().filter(|it| count(it) >= LOST_REPLAYS).collect())
     }
 }
 
-impl fmt::Display for Pair {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for subject in self.pintle.measures.keys() {
-            let values = MEASURES.iter().filter_map(|(measure, ..)| {
-                let (pintle, etcd) = self.values(subject, measure);
-                (pintle + etcd > 0).then(|| format!("{measure} {pintle}/{etcd}"))
-            });
-            writeln!(out, "  {subject:31} {}", values.collect::<Vec<_>>().join(", "))?;
-        }
-        for (name, outcome) in [("pintle", &self.pintle), ("etcd", &self.etcd)] {
-            writeln!(out, "  errors of {name}: {:?}", outcome.errors)?;
-            for violation in &outcome.violations {
-                writeln!(out, "  violation of {name}: {violation}")?;
-            }
-        }
-        Ok(())
-    }
+/// Returns the size of the largest set of replays in which a figure is lost, however their runs are
+/// paired. `table[a][b]` has the losses between pintle in replay `a` and etcd in replay `b`.
+fn clearly_lost_replays(table: &[Vec<BTreeSet<Figure>>], figure: &Figure) -> usize {
+    let to_set = |bits: u32| Vec::from_iter((0..table.len()).filter(|at| bits >> at & 1 == 1));
+    let is_lost =
+        |set: &Vec<usize>| set.iter().all(|&a| set.iter().all(|&b| table[a][b].contains(figure)));
+    (0..1 << table.len()).map(to_set).filter(is_lost).map(|set| set.len()).max().unwrap_or(0)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::comparison::tests::failed_writes;
     use super::*;
 
-    fn failed_writes(client: &str, pintle: u64, etcd: u64) -> Pair {
-        let mut pair = Pair::default();
-        pair.pintle.set(client, "failed writes", pintle);
-        pair.etcd.set(client, "failed writes", etcd);
-        pair
+    const NEW: Judge = Judge { margins: Margins::Normal, were_lost_before: false };
+    const KEPT: Judge = Judge { were_lost_before: true, ..NEW };
+
+    /// Returns the verdict, and the number of runs that it needed.
+    fn play(judge: Judge, runs: &[Pair]) -> (Verdict, usize) {
+        let after = |count| Some((judge.verdict(&Schedule::default(), &runs[..count])?, count));
+        (0..=runs.len()).find_map(after).unwrap()
     }
 
     #[test]
-    fn a_difference_within_the_margin_passes() {
-        assert_eq!(judge(&[failed_writes("a", 18, 10)], Margins::Normal), Verdict::Passed);
-        assert_eq!(judge(&[failed_writes("a", 0, 70)], Margins::Normal), Verdict::Passed);
-        let repeat = Verdict::Repeat(vec!["a: failed writes 19 (etcd 10)".to_owned()]);
-        assert_eq!(judge(&[failed_writes("a", 19, 10)], Margins::Normal), repeat);
-        assert_eq!(judge(&[failed_writes("a", 19, 10)], Margins::Wide), Verdict::Passed);
-    }
-
-    #[test]
-    fn pintle_fails_if_the_same_client_is_worse_off_twice() {
-        let after_a_loss = |second| judge(&[failed_writes("a", 30, 1), second], Margins::Normal);
-        assert_eq!(after_a_loss(failed_writes("a", 2, 2)), Verdict::Passed);
-        assert_eq!(after_a_loss(failed_writes("b", 30, 2)), Verdict::Passed);
-        let reason = "a: failed writes 30 (etcd 1) and 40 (etcd 2)".to_owned();
-        assert_eq!(after_a_loss(failed_writes("a", 40, 2)), Verdict::Failed(vec![reason]));
-    }
-
-    #[test]
-    fn quick_errors_and_renewals_of_etcd_count_unless_its_own_faults_cause_them() {
-        let mut pair = Pair::default();
-        for client in ["a at Leader", "a at FirstFollower"] {
-            pair.pintle.set(client, UNANSWERED, 30);
-            pair.pintle.set(client, LOST_LEASES, 4);
+    fn a_server_is_worse_exactly_if_it_loses_four_of_five_replays() {
+        for lost in 0..32_u64 {
+            let replays = (0..5).map(|bit| failed_writes("a", 30 * (lost >> bit & 1), 0));
+            let runs = Vec::from_iter([failed_writes("a", 30, 0)].into_iter().chain(replays));
+            let is_worse = lost.count_ones() >= 4;
+            assert_eq!(play(NEW, &runs).0.has_failed(), is_worse, "{lost:05b}");
+            assert_eq!(play(KEPT, &runs[1..]).0.has_failed(), is_worse, "{lost:05b}");
+            let (swapped, _) = play(NEW, &Vec::from_iter(runs.iter().map(Pair::swapped)));
+            assert_eq!(swapped.etcd_losses.len(), usize::from(is_worse), "{lost:05b}");
+            assert!(!swapped.has_failed());
         }
-        let losses = |pair: &Pair, at| [UNANSWERED, LOST_LEASES].map(|it| pair.is_worse(at, it, 2));
-        assert_eq!(losses(&pair, "a at Leader"), [true, true]);
-        (pair.etcd.had_election, pair.was_leader_cut_off) = (true, true);
-        assert_eq!(losses(&pair, "a at Leader"), [false, false]);
-        pair.pintle.had_election = true;
-        assert_eq!(losses(&pair, "a at FirstFollower"), [true, true]);
     }
 
     #[test]
-    fn clients_behind_a_balancer_are_compared_with_the_worst_of_their_kind() {
-        let mut pair = failed_writes("balancer at Leader", 30, 0);
-        pair.etcd.set("one-endpoint at FirstFollower", "failed writes", 30);
-        assert!(pair.is_worse("balancer at Leader", "failed writes", 8));
-        pair.etcd.set("balancer at FirstFollower", "failed writes", 30);
-        assert!(!pair.is_worse("balancer at Leader", "failed writes", 8));
+    fn a_schedule_without_a_difference_runs_once_or_twice_if_it_is_kept() {
+        let runs = vec![failed_writes("a", 3, 3); 6];
+        assert_eq!(play(NEW, &runs), (Verdict::default(), 1));
+        assert_eq!(play(KEPT, &runs), (Verdict::default(), 2));
     }
 
     #[test]
-    fn a_violation_of_pintle_fails_at_once_whatever_etcd_does() {
-        let mut pair = Pair::default();
-        pair.etcd.violations.push("lost".to_owned());
-        assert_eq!(judge(std::slice::from_ref(&pair), Margins::Wide), Verdict::Passed);
-        pair.pintle.violations.push("lost".to_owned());
-        assert_eq!(judge(&[pair], Margins::Wide), Verdict::Failed(vec!["lost".to_owned()]));
+    fn values_that_overlap_are_chance_but_one_bad_run_of_etcd_excuses_nothing() {
+        let fails = |values: [(u64, u64); 5]| {
+            play(KEPT, &values.map(|(pintle, etcd)| failed_writes("a", pintle, etcd)))
+                .0
+                .has_failed()
+        };
+        // Both servers were etcd in these replays.
+        assert!(!fails([(25, 36), (42, 27), (42, 26), (32, 19), (51, 42)]));
+        assert!(fails([(42, 60), (42, 27), (42, 26), (36, 19), (51, 20)]));
+    }
+
+    #[test]
+    fn replays_confirm_only_the_figures_of_the_first_run() {
+        let runs = ["a", "b", "b", "b", "b", "b"].map(|client| failed_writes(client, 30, 0));
+        assert_eq!(play(NEW, &runs), (Verdict::default(), 3));
+    }
+
+    #[test]
+    fn losses_of_different_clients_add_up_only_behind_a_balancer() {
+        let fails = |a, b| {
+            let runs = [a, b, a, b, a].map(|client| failed_writes(client, 30, 0));
+            play(KEPT, &runs).0.has_failed()
+        };
+        assert!(!fails("one-endpoint at Leader", "one-endpoint at FirstFollower"));
+        assert!(fails("balancer at Leader", "balancer at FirstFollower"));
+    }
+
+    #[test]
+    fn a_violation_of_pintle_fails_at_once_in_any_run_whatever_etcd_does() {
+        for at in 0..5 {
+            let mut runs = vec![failed_writes("a", 0, 30); 6];
+            runs[at].etcd.violations.push("lost".to_owned());
+            assert!(!play(NEW, &runs).0.has_failed());
+            runs[at].pintle.violations.push("lost".to_owned());
+            let (verdict, count) = play(NEW, &runs);
+            assert!(verdict.has_failed() && count == at + 1);
+        }
     }
 }

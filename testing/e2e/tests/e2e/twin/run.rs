@@ -1,17 +1,16 @@
 //! One run of a schedule on three members.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use pintle_e2e::{Cluster, Files, RunningCommand, Server};
 use pintle_proto::etcdserverpb::{RangeRequest, StatusRequest};
 use serde_json::Value;
 
-use super::Programs;
-use super::judge::{JOB_TIME, MEMBERS_DOWN};
+use super::comparison::{JOB_TIME, MEMBERS_DOWN};
 use super::outcome::{Outcome, Write};
 use super::schedule::{END_MS, Fault, ROLES, Role, Schedule, Step};
 use crate::timing::TIMEOUT;
@@ -28,8 +27,29 @@ const HEALING_TIME: Duration = Duration::from_secs(15);
 /// The start of the values that the clients list.
 const LISTED_VALUE: &str = "a listed value";
 
+/// The programs of a twin run.
+pub(super) struct Programs {
+    pub(super) pintle: Server,
+    pub(super) etcd: Server,
+    pub(super) client: PathBuf,
+}
+
+/// Runs a schedule on pintle and on etcd at the same time, and returns both outcomes in this order.
+pub(super) fn run_both(
+    programs: &Programs,
+    schedule: &Schedule,
+    logs: &Path,
+) -> [anyhow::Result<Outcome>; 2] {
+    std::thread::scope(|scope| {
+        let threads = [&programs.pintle, &programs.etcd].map(|server| {
+            scope.spawn(move || run(programs, server, schedule, &logs.join(server.name)))
+        });
+        threads.map(|thread| thread.join().unwrap_or_else(|_| Err(anyhow!("the run panicked"))))
+    })
+}
+
 /// Runs a schedule on this server, and copies the logs of the members to a new directory.
-pub(super) fn run(
+fn run(
     programs: &Programs,
     server: &Server,
     schedule: &Schedule,

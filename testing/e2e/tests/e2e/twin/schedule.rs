@@ -1,6 +1,6 @@
 //! The faults of a twin run and their times, as a pure function of the seed.
 
-use std::fmt;
+mod text;
 
 use pintle_e2e::Files;
 use pintle_env::Random;
@@ -154,9 +154,13 @@ impl Step {
         links.filter(|(from, to)| from != to).filter(is_affected).collect()
     }
 
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.start_ms < other.end_ms && other.start_ms < self.end_ms
+    }
+
     /// Returns whether the two steps cannot be in one schedule.
     fn conflicts_with(&self, other: &Self) -> bool {
-        let overlap = self.start_ms < other.end_ms && other.start_ms < self.end_ms;
+        let overlap = self.overlaps(other);
         match (self.fault.part(), other.fault.part()) {
             (Part::Load, Part::Load) => self.fault == other.fault,
             (Part::Load, _) | (_, Part::Load) => false,
@@ -172,7 +176,7 @@ impl Step {
 }
 
 /// Everything that happens in a twin run.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Schedule {
     pub(super) steps: Vec<Step>,
     /// Members keep so few entries that one that misses two seconds needs a snapshot.
@@ -241,6 +245,14 @@ impl Schedule {
         self.steps.iter().any(|step| step.fault == fault)
     }
 
+    /// Returns whether the first leader is cut off from both other members.
+    pub(super) fn cuts_off_leader(&self) -> bool {
+        self.steps.iter().any(|step| {
+            matches!(step.fault, Fault::Isolate | Fault::CutIncoming | Fault::CutOutgoing)
+                && step.roles().contains(&Role::Leader)
+        })
+    }
+
     pub(super) fn target_of(&self, fault: Fault) -> Option<Role> {
         self.steps.iter().find(|step| step.fault == fault)?.target
     }
@@ -281,21 +293,6 @@ fn next_step(random: &mut Random, first: &Step) -> Step {
     };
     let fault = FAULTS[random.index(FAULTS.len())];
     random_step(random, fault, start_ms)
-}
-
-impl fmt::Display for Schedule {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let describe = |step: &Step| {
-            let target = step.target.map_or("all".to_owned(), |role| format!("{role:?}"));
-            let [start, end] = [step.start_ms, step.end_ms].map(|ms| ms as f64 / 1000.0);
-            format!("{:?} at {target} {start}-{end} s", step.fault)
-        };
-        let mut parts: Vec<_> = self.steps.iter().map(describe).collect();
-        parts.extend(self.has_short_log.then(|| "short log".to_owned()));
-        parts.extend(self.starts_as_etcd.then(|| "starts as etcd".to_owned()));
-        parts.extend(self.heals.then(|| "--auto-rejoin".to_owned()));
-        out.write_str(&parts.join(", "))
-    }
 }
 
 #[cfg(test)]
@@ -345,13 +342,7 @@ mod tests {
     #[test]
     fn a_fault_ends_before_the_next_one_starts_at_the_same_time() {
         let steps = vec![step(Fault::Kill, None, 5, 9), step(Fault::Pause, None, 1, 5)];
-        let schedule = Schedule {
-            steps,
-            has_short_log: false,
-            starts_as_etcd: false,
-            heals: false,
-            is_large: false,
-        };
+        let schedule = Schedule { steps, ..Schedule::default() };
         assert_eq!(schedule.events(), [(1, true, 1), (5, false, 1), (5, true, 0), (9, false, 0)]);
     }
 }
