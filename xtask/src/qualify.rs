@@ -1,91 +1,129 @@
-//! `cargo xtask qualify`: runs the long checks of `qualify/checks.txt` on one clean commit.
+//! `cargo xtask qualify`: runs the long checks of `qualify/checks.txt`, one after the other.
 //!
-//! Each attempt at a check has a log and a file with its result in `target/qualify/COMMIT`.
-//! A second run leaves out the checks that have passed. The report also lists failed and
-//! interrupted attempts, so that repeating a check hides nothing.
+//! A run leaves out the checks that the same sources have passed, in any clone. The report also
+//! lists failed and interrupted attempts, so that repeating a check hides nothing.
 
-use std::fs::{self, File};
+mod report;
+mod sources;
+
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 
-use crate::command::{output_of, run_command};
+use self::report::{FAILED, PASSED, Report};
+use crate::test::TestProcess;
 
 const CHECKS: &str = include_str!("qualify/checks.txt");
-/// The check that builds the program for the others.
+const REPORT: &str = "testing/qualification.md";
+/// The check that builds the program for the others. Each work tree needs it.
 const INSTALL: &str = "install";
-/// The check that runs fewer tests at a time if anything else uses the processors.
-const CI: &str = "ci";
-/// The checks that judge rates or latencies, which other work on the machine would distort.
-const TIMED: [&str; 2] = ["robustness", "soak"];
-const PASSED: &str = "passed";
+/// Time limit of a check. A longer one must be split, because an interruption loses its work.
+const TIME_LIMIT: Duration = Duration::from_mins(100);
 
-/// Runs the checks with these names, or all. Fails unless the commit has then passed all checks.
+/// Runs the checks with these names, or all. Fails unless the sources have then passed all checks.
 pub(crate) fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     Qualification::new(root, CHECKS)?.run(names)
 }
 
 struct Qualification<'a> {
     root: &'a Path,
-    /// The names and scripts.
-    checks: Vec<(&'a str, &'a str)>,
-    commit: String,
-    seed: u32,
+    names: Vec<&'a str>,
+    scripts: Vec<&'a str>,
+    time_limit: Duration,
+    report: Report,
+    /// The directory for the logs and the program.
     dir: PathBuf,
+    /// Keeps out a second run, which would overwrite the results of this one.
+    _lock: fs::File,
 }
 
 impl<'a> Qualification<'a> {
     fn new(root: &'a Path, checks: &'a str) -> anyhow::Result<Self> {
-        let commit = clean_commit(root)?;
         let checks = checks.split("\n\n").filter(|paragraph| !paragraph.starts_with('#'));
-        let checks = checks.map(|check| check.split_once(":\n").expect("a check has a name"));
-        let dir = root.join("target/qualify").join(&commit);
+        let (names, scripts): (Vec<_>, _) =
+            checks.map(|check| check.split_once(":\n").expect("a check has a name")).unzip();
+        let sources = sources::hash(root)?;
+        let dir = root.join("target/qualify").join(&sources);
         fs::create_dir_all(&dir)?;
-        let seed = u32::from_str_radix(&commit[..7], 16)?;
-        Ok(Self { root, checks: checks.collect(), commit, seed, dir })
+        let lock = fs::File::create(dir.with_file_name("lock"))?;
+        lock.try_lock().context("another qualification runs in this work tree")?;
+        let earlier = read_report(root).with_context(|| format!("reading {REPORT}"))?;
+        let report = Report::resume(earlier, sources, &names);
+        Ok(Self { root, names, scripts, time_limit: TIME_LIMIT, report, dir, _lock: lock })
     }
 
-    fn run(&self, names: &[String]) -> anyhow::Result<()> {
-        let known: Vec<_> = self.checks.iter().map(|(name, _)| *name).collect();
-        for name in names {
-            ensure!(known.contains(&&**name), "unknown check {name}: choose from {known:?}");
+    fn run(mut self, wanted: &[String]) -> anyhow::Result<()> {
+        for name in wanted {
+            self.script(name)?;
         }
-        let run_checks = |is_due: &dyn Fn(&str) -> bool| {
-            let checks = self.checks.iter();
-            let mut open = checks.filter(|(name, _)| is_due(name) && !self.has_passed(name));
-            open.try_for_each(|(name, script)| self.run_check(name, script))
-        };
-        let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
-        let is_left = |name: &str| is_wanted(name) && name != CI && !TIMED.contains(&name);
-        run_checks(&|name| name == INSTALL)?;
-        if self.has_passed(INSTALL) {
-            run_checks(&|name| name == CI && is_wanted(name))?;
-            std::thread::scope(|scope| {
-                let simulations =
-                    scope.spawn(|| run_checks(&|name| is_left(name) && is_simulation(name)));
-                let others = run_checks(&|name| is_left(name) && !is_simulation(name));
-                others.and(simulations.join().expect("the thread does not panic"))
-            })?;
-            run_checks(&|name| TIMED.contains(&name) && is_wanted(name))?;
+        let mut due = self.report.open_checks.clone();
+        due.retain(|name| wanted.is_empty() || wanted.contains(name));
+        if !due.is_empty() && self.install()? {
+            for name in due.iter().filter(|name| *name != INSTALL) {
+                self.run_check(name)?;
+            }
         }
-        let report = self.report();
-        fs::write(self.dir.join("report.md"), &report)?;
-        eprint!("\n{report}");
-        let open: Vec<_> = known.into_iter().filter(|name| !self.has_passed(name)).collect();
-        ensure!(open.is_empty(), "the commit has not passed: {}", open.join(", "));
+        eprintln!("\n{}\nCommit {REPORT} to keep these results.", self.report);
+        let open = &self.report.open_checks;
+        ensure!(open.is_empty(), "these sources have not passed: {}", open.join(", "));
         Ok(())
     }
 
-    fn run_check(&self, name: &str, script: &str) -> anyhow::Result<()> {
-        let attempt = self.results(name).len() + 1;
-        let result_path = self.result_path(name, attempt);
-        fs::write(&result_path, row(name, "interrupted", ""))?;
-        let log_path = result_path.with_extension("log");
-        eprintln!("== {name}: its output is in {}", log_path.display());
-        let log = File::create(&log_path)?;
-        let mut bash = Command::new("chrt");
-        bash.args([if is_simulation(name) { "--idle" } else { "--other" }, "0", "bash"]);
+    fn script(&self, name: &str) -> anyhow::Result<&'a str> {
+        let known = &self.names;
+        let index = known.iter().position(|it| *it == name);
+        let index =
+            index.with_context(|| format!("unknown check {name}: choose from {known:?}"))?;
+        Ok(self.scripts[index])
+    }
+
+    fn program(&self) -> PathBuf {
+        self.dir.join("bin/pintle")
+    }
+
+    /// Builds the program unless this work tree has it. Returns whether it is ready.
+    fn install(&mut self) -> anyhow::Result<bool> {
+        let has_passed = !self.report.open_checks.iter().any(|name| name == INSTALL);
+        if has_passed && self.program().exists() {
+            return Ok(true);
+        }
+        self.run_check(INSTALL)
+    }
+
+    /// Runs a check and records its result. Returns whether it has passed.
+    fn run_check(&mut self, name: &str) -> anyhow::Result<bool> {
+        let script = self.script(name)?;
+        self.report.add(name, "interrupted", "");
+        self.save_report()?;
+        let log = self.dir.join(format!("{}-{name}.log", self.report.rows.len()));
+        eprintln!("== {name}: its output is in {}", log.display());
+        let ended = TestProcess::start(self.command(script), log, self.time_limit)?.wait()?;
+        let has_same_sources = sources::hash(self.root).is_ok_and(|it| it == self.report.sources);
+        // `cargo test` also succeeds if no test has the given name.
+        let has_no_test = script.contains("cargo test") && ended.output.contains("ok. 0 passed");
+        let result = match ended.status {
+            None => format!("{FAILED}: out of time"),
+            Some(status) if !status.success() || has_no_test => FAILED.to_owned(),
+            Some(_) if !has_same_sources => "the sources have changed".to_owned(),
+            Some(_) => PASSED.to_owned(),
+        };
+        self.report.rows.pop();
+        self.report.add(name, &result, &ended.duration.as_secs().div_ceil(60).to_string());
+        for (part, result) in ended.output.lines().filter_map(remark) {
+            self.report.add(&format!("{name}: {part}"), result, "");
+        }
+        self.save_report()?;
+        eprintln!("== {name}: {result}");
+        ensure!(has_same_sources, "the sources have changed during {name}: see `git status`");
+        Ok(result == PASSED)
+    }
+
+    fn command(&self, script: &str) -> Command {
+        let mut bash = Command::new("bash");
         bash.args(["-euxo", "pipefail", "-c", script]).current_dir(self.root);
         // A variable that is left from a run by hand could shorten a check.
         for (variable, _) in std::env::vars_os() {
@@ -93,80 +131,43 @@ impl<'a> Qualification<'a> {
                 bash.env_remove(variable);
             }
         }
-        bash.env("SEED", self.seed.to_string()).env("PINTLE_BIN", self.dir.join("bin/pintle"));
+        bash.env("SEED", self.report.seed.to_string()).env("PINTLE_BIN", self.program());
         // As in `.ci/run`, whose build the later checks can then use.
         bash.env("CARGO_INCREMENTAL", "0");
-        let started = crate::now();
-        let has_succeeded = run_command(bash.stdout(log.try_clone()?).stderr(log)).is_ok();
-        ensure!(clean_commit(self.root)? == self.commit, "the commit has changed during {name}");
-        let log = String::from_utf8_lossy(&fs::read(&log_path)?).into_owned();
-        // `cargo test` also succeeds if no test has the given name.
-        let has_tested_nothing = script.contains("cargo test") && log.contains("ok. 0 passed");
-        let verdict = if has_succeeded && !has_tested_nothing { PASSED } else { "FAILED" };
-        let minutes = started.elapsed().as_secs().div_ceil(60);
-        let mut rows = row(name, verdict, &minutes.to_string());
-        for part in skipped_parts(&log) {
-            rows += &row(&format!("{name}: {part}"), "skipped", "");
-        }
-        fs::write(result_path, rows)?;
-        eprintln!("== {name}: {verdict}");
-        Ok(())
+        bash
     }
 
-    fn result_path(&self, name: &str, attempt: usize) -> PathBuf {
-        self.dir.join(format!("{name}-{attempt}.result"))
-    }
-
-    /// Returns the rows of the report for each attempt.
-    fn results(&self, name: &str) -> Vec<String> {
-        (1..)
-            .map_while(|attempt| fs::read_to_string(self.result_path(name, attempt)).ok())
-            .collect()
-    }
-
-    fn has_passed(&self, name: &str) -> bool {
-        self.results(name).iter().any(|rows| rows.starts_with(&format!("| {name} | {PASSED} |")))
-    }
-
-    fn report(&self) -> String {
-        let mut report = format!("Commit `{}`, seed {}\n\n", &self.commit[..8], self.seed);
-        report += "| check | result | minutes |\n|---|---|--:|\n";
-        for (name, _) in &self.checks {
-            let rows = self.results(name).concat();
-            report += &if rows.is_empty() { row(name, "not run", "") } else { rows };
-        }
-        report
+    /// Replaces the report in one step, so that an interruption cannot leave half of it.
+    fn save_report(&self) -> anyhow::Result<()> {
+        let path = self.root.join(REPORT);
+        let temporary = path.with_extension("new.md");
+        let written = fs::write(&temporary, self.report.to_string());
+        let renamed = written.and_then(|()| fs::rename(&temporary, &path));
+        renamed.with_context(|| format!("writing {REPORT}"))
     }
 }
 
-/// Returns whether a check does not depend on real time. It then runs beside the others, and gets
-/// the processor time that they leave.
-fn is_simulation(name: &str) -> bool {
-    name.starts_with("simulated-")
+fn read_report(root: &Path) -> anyhow::Result<Option<Report>> {
+    match fs::read_to_string(root.join(REPORT)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        text => Report::parse(&text?).map(Some),
+    }
 }
 
-fn row(check: &str, result: &str, minutes: &str) -> String {
-    format!("| {check} | {result} | {minutes} |\n")
-}
-
-fn clean_commit(root: &Path) -> anyhow::Result<String> {
-    let git =
-        |arguments: [&str; 2]| output_of(Command::new("git").args(arguments).current_dir(root));
-    let changes = git(["status", "--porcelain"])?;
-    ensure!(changes.is_empty(), "commit or remove these changes first:\n{changes}");
-    Ok(git(["rev-parse", "HEAD"])?.trim().to_owned())
-}
-
-/// Returns the steps of CI that a log names as skipped, and its tests that lack a prerequisite.
-fn skipped_parts(log: &str) -> Vec<String> {
-    let part = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
-        ["==", step, "skipped", ..] => Some(step.to_owned()),
+/// Returns a part of a check and its result, if a line of the log deserves a row in the report: a
+/// skipped step of CI, tests that lack a prerequisite, or a line `summary: PART: RESULT`.
+fn remark(line: &str) -> Option<(String, &str)> {
+    if let Some(summary) = line.strip_prefix("summary: ") {
+        return summary.split_once(": ").map(|(part, result)| (part.to_owned(), result));
+    }
+    let skipped = match Vec::from_iter(line.split_whitespace())[..] {
+        ["==", step, "skipped", ..] => step.to_owned(),
         [count, "skipped,", "missing:", ref what @ ..] => {
-            Some(format!("{count} without {}", what.join(" ").trim_end_matches(':')))
+            format!("{count} without {}", what.join(" ").trim_end_matches(':'))
         }
-        _ => None,
+        _ => return None,
     };
-    log.lines().filter_map(part).collect()
+    Some((skipped, "skipped"))
 }
 
 #[cfg(test)]
@@ -174,46 +175,93 @@ mod tests {
     use pintle_testkit::TempDir;
 
     use super::*;
+    use crate::command::run_command;
+
+    /// Runs a script, and commits its changes.
+    fn commit(root: &Path, script: &str) {
+        let identity = "-c user.name=test -c user.email=test@example.com";
+        let script = format!("{script} && git add . && git {identity} commit -qm change");
+        run_command(Command::new("sh").args(["-c", &script]).current_dir(root)).unwrap();
+    }
 
     fn repository() -> TempDir {
         let dir = TempDir::new("qualify");
         pintle_testkit::in_path("git");
-        let script = "git init -q && echo target >.gitignore && git add . && \
-                      git -c user.name=test -c user.email=test@example.com commit -qm first";
-        run_command(Command::new("sh").args(["-c", script]).current_dir(dir.path())).unwrap();
+        commit(dir.path(), "git init -q && mkdir testing docs && echo target >.gitignore");
         dir
     }
 
+    fn report(root: &Path) -> String {
+        let text = fs::read_to_string(root.join(REPORT)).unwrap();
+        text.replace(&format!(" {} |", Report::parse(&text).unwrap().sources), "")
+    }
+
     #[test]
     #[ignore = "needs git"]
-    fn a_second_run_continues_and_its_report_hides_nothing() {
-        let dir = repository();
-        let checks = "install:\nmkdir target/once; echo '2 skipped, missing: IPv6:'\n\n\
-                      late:\ntest -e target/ready\n\n\
-                      simulated-disk:\nchrt -p $$ | grep IDLE";
-        let qualification = Qualification::new(dir.path(), checks).unwrap();
-        assert!(qualification.run(&["install".to_owned()]).is_err());
-        assert!(qualification.report().contains("| late | not run |"));
-        assert!(qualification.run(&[]).is_err());
-        fs::write(dir.join("target/ready"), "").unwrap();
-        qualification.run(&[]).unwrap();
-        for part in ["2 without IPv6 | skipped |", "| late | FAILED |", "| late | passed |"] {
-            assert!(qualification.report().contains(part), "{part}");
+    fn a_fresh_clone_continues_and_its_report_hides_nothing() {
+        let (first, clone) = (repository(), TempDir::new("qualify-clone"));
+        let checks = "install:\ninstall -D /dev/null $PINTLE_BIN\n\n\
+                      early:\necho '2 skipped, missing: IPv6:'; echo 'summary: x: accepted'\n\n\
+                      late:\ntest -e $PINTLE_BIN -a -e ready.md";
+        let run = |dir: &TempDir, names| Qualification::new(dir.path(), checks)?.run(names);
+        let early = ["early".to_owned()];
+        assert!(run(&first, &early).is_err());
+        assert!(report(first.path()).contains("Checks left: late\n"));
+        assert!(run(&first, &[]).is_err());
+        commit(first.path(), "true");
+        commit(clone.path(), &format!("git clone -q {:?} . && touch ready.md", first.path()));
+        run(&clone, &[]).unwrap();
+        for (row, count) in [
+            ("| install | passed |", 2),
+            ("| early | passed |", 1),
+            ("| early: 2 without IPv6 | skipped |", 1),
+            ("| early: x | accepted |", 1),
+            ("| late | FAILED |", 1),
+            ("| late | passed |", 1),
+        ] {
+            assert_eq!(report(clone.path()).matches(row).count(), count, "{row}");
         }
     }
 
     #[test]
     #[ignore = "needs git"]
-    fn a_check_does_not_pass_without_tests_or_with_changed_sources() {
+    fn all_files_but_the_documents_are_sources() {
         let dir = repository();
-        assert!(Qualification::new(dir.path(), CHECKS).unwrap().report().contains("| soak |"));
-        for (check, result) in [
-            ("install:\necho cargo test: ok. 0 passed", "FAILED"),
-            ("install:\ntouch new.rs", "interrupted"),
+        for (change, is_source) in [
+            ("touch README.md && cd docs && touch a.md a.png && cd ..", false),
+            ("touch docs/example.py", true),
+            ("echo pass >docs/example.py", true),
+            ("chmod +x docs/example.py", true),
         ] {
-            let qualification = Qualification::new(dir.path(), check).unwrap();
-            assert!(qualification.run(&[]).is_err() && !qualification.has_passed(INSTALL));
-            assert!(qualification.report().contains(result));
+            let before = sources::hash(dir.path()).unwrap();
+            commit(dir.path(), change);
+            assert_eq!(sources::hash(dir.path()).unwrap() != before, is_source, "{change}");
         }
+    }
+
+    #[test]
+    #[ignore = "needs git"]
+    fn a_check_does_not_pass_without_tests_out_of_time_or_with_changed_sources() {
+        for (check, time_limit, result) in [
+            ("install:\necho cargo test: ok. 0 passed", TIME_LIMIT, "| FAILED |"),
+            ("install:\nsleep 1000", Duration::ZERO, "| FAILED: out of time |"),
+            ("install:\ntouch new.rs", TIME_LIMIT, "| the sources have changed |"),
+            ("install:\ntouch kept.txt; false", TIME_LIMIT, "| FAILED |"),
+        ] {
+            let dir = repository();
+            let qualification = Qualification::new(dir.path(), check).unwrap();
+            assert!(Qualification::new(dir.path(), check).is_err());
+            assert!(Qualification { time_limit, ..qualification }.run(&[]).is_err());
+            let report = report(dir.path());
+            assert!(report.contains(result) && report.contains("left: install"), "{report}");
+        }
+    }
+
+    #[test]
+    #[ignore = "needs git"]
+    fn the_checks_and_the_report_of_this_repository_can_be_read() {
+        let dir = repository();
+        assert!(Qualification::new(dir.path(), CHECKS).unwrap().names.contains(&"soak"));
+        assert!(read_report(&crate::repository_root().unwrap()).unwrap().is_some());
     }
 }
