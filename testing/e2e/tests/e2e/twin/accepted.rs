@@ -40,7 +40,9 @@ pub(super) const DIFFERENCES: [Difference; 2] = [
         is_caused_by: |disk, link| {
             let is_between_followers =
                 link.links() == [(Role::FirstFollower, Role::SecondFollower)];
-            disk.target == Some(Role::Leader) && is_between_followers
+            disk.target == Some(Role::Leader)
+                && is_between_followers
+                && link.start_ms <= disk.start_ms
         },
         affects: |run, client| run.pintle.had_election && client.ends_with("Follower"),
         allowances: &[
@@ -103,6 +105,7 @@ mod tests {
             PARTITION.replace("5-7", "1-7"),
             PARTITION.replace("5-7", "12-14"),
             HANDOVER.replace("First", "Second"),
+            HANDOVER.replace("1-10", "6-10"),
             HANDOVER.replace("Log", "Db"),
             HANDOVER.replace("Leader", "all"),
         ] {
