@@ -107,7 +107,8 @@ impl<'a> Qualification<'a> {
         let has_no_test = script.contains("cargo test") && ended.output.contains("ok. 0 passed");
         let result = match ended.status {
             None => format!("{FAILED}: out of time"),
-            Some(status) if !status.success() || has_no_test => FAILED.to_owned(),
+            Some(status) if !status.success() => FAILED.to_owned(),
+            Some(_) if has_no_test => format!("{FAILED}: no test ran"),
             Some(_) if !has_same_sources => "the sources have changed".to_owned(),
             Some(_) => PASSED.to_owned(),
         };
@@ -202,11 +203,11 @@ mod tests {
         let (first, clone) = (repository(), TempDir::new("qualify-clone"));
         let checks = "install:\ninstall -D /dev/null $PINTLE_BIN\n\n\
                       early:\necho '2 skipped, missing: IPv6:'; echo 'summary: x: accepted'\n\n\
-                      late:\ntest -e $PINTLE_BIN -a -e ready.md";
+                      ci:\ntest -e $PINTLE_BIN -a -e ready.md";
         let run = |dir: &TempDir, names| Qualification::new(dir.path(), checks)?.run(names);
         let early = ["early".to_owned()];
         assert!(run(&first, &early).is_err());
-        assert!(report(first.path()).contains("Checks left: late\n"));
+        assert!(report(first.path()).contains("Checks left: ci\n"));
         assert!(run(&first, &[]).is_err());
         commit(first.path(), "true");
         commit(clone.path(), &format!("git clone -q {:?} . && touch ready.md", first.path()));
@@ -216,8 +217,8 @@ mod tests {
             ("| early | passed |", 1),
             ("| early: 2 without IPv6 | skipped |", 1),
             ("| early: x | accepted |", 1),
-            ("| late | FAILED |", 1),
-            ("| late | passed |", 1),
+            ("| ci | FAILED |", 1),
+            ("| ci | passed |", 1),
         ] {
             assert_eq!(report(clone.path()).matches(row).count(), count, "{row}");
         }
@@ -243,7 +244,7 @@ mod tests {
     #[ignore = "needs git"]
     fn a_check_does_not_pass_without_tests_out_of_time_or_with_changed_sources() {
         for (check, time_limit, result) in [
-            ("install:\necho cargo test: ok. 0 passed", TIME_LIMIT, "| FAILED |"),
+            ("install:\necho cargo test: ok. 0 passed", TIME_LIMIT, "| FAILED: no test ran |"),
             ("install:\nsleep 1000", Duration::ZERO, "| FAILED: out of time |"),
             ("install:\ntouch new.rs", TIME_LIMIT, "| the sources have changed |"),
             ("install:\ntouch kept.txt; false", TIME_LIMIT, "| FAILED |"),

@@ -8,6 +8,10 @@ use anyhow::{Context as _, bail};
 pub(super) const PASSED: &str = "passed";
 pub(super) const FAILED: &str = "FAILED";
 
+/// The checks that may pass after a failure, because they depend on downloads. Any other check
+/// stays open until the sources change, so that a lucky second run cannot hide a lost write.
+const REPEATABLE: [&str; 2] = ["install", "ci"];
+
 const INTRODUCTION: &str = "# Qualification\n\n\
     `cargo xtask qualify` writes this report, and continues from it.\n\
     [TESTING.md](../TESTING.md#qualifying-a-commit) explains it.\n";
@@ -68,7 +72,9 @@ impl Report {
     }
 
     pub(super) fn add(&mut self, check: &str, result: &str, minutes: &str) {
-        if result == PASSED {
+        let is_failure = |row: &Row| row.check == check && row.result == FAILED;
+        let has_failed = self.rows.iter().any(|row| row.sources == self.sources && is_failure(row));
+        if result == PASSED && (!has_failed || REPEATABLE.contains(&check)) {
             self.open_checks.retain(|name| name != check);
         }
         let [check, result, minutes] = [check, result, minutes].map(|it| it.replace('|', "/"));
@@ -123,6 +129,14 @@ mod tests {
 
         let next = resume(&fixed, "0000003");
         assert_eq!((next.seed, next.open_checks.len(), next.rows.len()), (3, 2, 0));
+    }
+
+    #[test]
+    fn a_lucky_second_run_does_not_close_a_failed_check() {
+        let mut report = Report::resume(None, "0000001".to_owned(), &["kills"]);
+        report.add("kills", FAILED, "1");
+        report.add("kills", PASSED, "1");
+        assert_eq!(report.open_checks, ["kills"]);
     }
 
     #[test]
