@@ -220,6 +220,8 @@ impl Programs {
         command.arg(format!("--service-account-signing-key-file={}", file("server.key")));
         command
             .args(["--service-cluster-ip-range=10.0.0.0/24", "--authorization-mode=AlwaysAllow"]);
+        // One worker deletes a collection so slowly that a busy machine exceeds the limit of 60 s.
+        command.arg("--delete-collection-workers=8");
         // No client uses the address of a service.
         command.arg("--endpoint-reconciler-type=none");
         // Lists and watches of secrets bypass the cache of kube-apiserver.
