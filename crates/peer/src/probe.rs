@@ -52,6 +52,13 @@ fn parse_time(response: &[u8]) -> Option<Duration> {
     now.as_duration().try_into().ok()
 }
 
+/// Returns the estimated difference of the clocks if it is certainly too high. The other member may
+/// have read its clock at any time during the round trip, which has ended `now`.
+fn high_clock_drift(now: Duration, peer_time: Duration, round_trip: Duration) -> Option<Duration> {
+    let estimate = now.abs_diff(peer_time + round_trip / 2);
+    (estimate > MAX_CLOCK_DRIFT + round_trip / 2).then_some(estimate)
+}
+
 /// Probes another member periodically. Until it responds again, each error is logged once. A clock
 /// difference is also logged once until it has ended.
 pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
@@ -82,10 +89,8 @@ pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
         let round_trip = shared.metrics.round_trip.with_label_values(&[peer.id_text.as_str()]);
         round_trip.observe(recent_round_trips.add(round_trip_time).as_secs_f64());
         let Some(node) = shared.node() else { return };
-        let peer_time = parse_time(response.body());
-        let drift =
-            peer_time.map(|peer_time| node.wall_clock().abs_diff(peer_time + round_trip_time / 2));
-        let drift = drift.filter(|drift| *drift > MAX_CLOCK_DRIFT);
+        let drift = parse_time(response.body())
+            .and_then(|peer_time| high_clock_drift(node.wall_clock(), peer_time, round_trip_time));
         let was_logged = std::mem::replace(&mut drift_is_logged, drift.is_some());
         if let Some(drift) = drift.filter(|_| !was_logged) {
             tracing::warn!(
@@ -142,6 +147,15 @@ fn log_unhealthy_peer(peer: &RemotePeer, error: &RequestError, round_trip_time: 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_late_response_is_not_a_clock_drift() {
+        let ms = Duration::from_millis;
+        let drift = |peer, round_trip| high_clock_drift(ms(10_000), ms(peer), ms(round_trip));
+        assert_eq!([drift(7_000, 3_000), drift(10_000, 3_000)], [None; 2]);
+        assert_eq!([drift(5_900, 3_000), drift(11_100, 3_000)], [Some(ms(2_600)); 2]);
+        assert_eq!([drift(8_899, 2), drift(11_099, 2)], [Some(ms(1_100)); 2]);
+    }
 
     #[test]
     fn single_slow_probes_are_not_recorded_but_a_slow_link_is() {
