@@ -67,7 +67,8 @@ fn etcd_is_not_worse_than_itself() {
     schedules.retain(|(_, it)| !it.has(Fault::FlipBit) && !it.heals && !it.is_large);
     let second_etcd = Server { name: "second-etcd", ..Server::etcd() };
     assert_trials(second_etcd, judge, schedules, |trial| {
-        trial.verdict_is(|verdict| *verdict == Verdict::default())
+        trial.has_passed()
+            && trial.verdict_is(|it| it.etcd_losses.is_empty() && it.accepted.is_none())
     });
 }
 

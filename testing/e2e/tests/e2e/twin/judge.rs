@@ -31,6 +31,9 @@ pub(super) struct Verdict {
     pub(super) violations: Vec<String>,
     /// The figures in which pintle is worse, without the accepted ones.
     pub(super) pintle_losses: Vec<Figure>,
+    /// The figures that pintle has lost often enough, but with values that overlap those of etcd.
+    /// They are only reported.
+    pub(super) unclear_losses: Vec<Figure>,
     pub(super) etcd_losses: Vec<Figure>,
     /// The name of the accepted difference that explains further losses of pintle.
     pub(super) accepted: Option<&'static str>,
@@ -56,12 +59,20 @@ impl Judge {
             Some(difference) => of_pintle(&difference.subtract_from(run)),
             None => of_pintle(run),
         };
-        let pintle_losses = self.repeated_losses(runs, not_accepted)?;
-        let has_accepted_losses = self.repeated_losses(runs, of_pintle)? != pintle_losses;
+        let pintle_losses = self.repeated_losses(runs, not_accepted, clearly_lost_replays)?;
+        let has_accepted_losses =
+            self.repeated_losses(runs, of_pintle, clearly_lost_replays)? != pintle_losses;
+        let mut unclear_losses = self.repeated_losses(runs, not_accepted, lost_replays)?;
+        unclear_losses.retain(|figure| !pintle_losses.contains(figure));
         Some(Verdict {
             violations,
             pintle_losses,
-            etcd_losses: self.repeated_losses(runs, of_etcd)?,
+            unclear_losses,
+            etcd_losses: match self.margins {
+                Margins::Normal => self.repeated_losses(runs, of_etcd, clearly_lost_replays)?,
+                // CI has no use for them, and saves the replays.
+                Margins::Wide => Vec::new(),
+            },
             accepted: difference.filter(|_| has_accepted_losses).map(|it| it.name),
         })
     }
@@ -72,6 +83,7 @@ impl Judge {
         self,
         runs: &[Pair],
         losses: impl Fn(&Pair) -> BTreeSet<Figure>,
+        count_replays: fn(&LossTable, &Figure) -> usize,
     ) -> Option<Vec<Figure>> {
         let (suspects, replays) = match self.were_lost_before {
             true => (runs.iter().flat_map(&losses).collect(), runs),
@@ -85,7 +97,7 @@ impl Judge {
             replays.iter().map(against).collect()
         };
         let table: Vec<_> = replays.iter().map(against_each).collect();
-        let count = |figure: &Figure| clearly_lost_replays(&table, figure);
+        let count = |figure: &Figure| count_replays(&table, figure);
         let highest = suspects.iter().map(count).max().unwrap_or(0);
         let remaining = REPLAYS - replays.len();
         let is_certain = highest >= LOST_REPLAYS || highest + remaining < LOST_REPLAYS;
@@ -93,9 +105,16 @@ impl Judge {
     }
 }
 
+/// At `[a][b]`, the losses between pintle in replay `a` and etcd in replay `b`.
+type LossTable = [Vec<BTreeSet<Figure>>];
+
+fn lost_replays(table: &LossTable, figure: &Figure) -> usize {
+    (0..table.len()).filter(|&at| table[at][at].contains(figure)).count()
+}
+
 /// Returns the size of the largest set of replays in which a figure is lost, however their runs are
-/// paired. `table[a][b]` has the losses between pintle in replay `a` and etcd in replay `b`.
-fn clearly_lost_replays(table: &[Vec<BTreeSet<Figure>>], figure: &Figure) -> usize {
+/// paired.
+fn clearly_lost_replays(table: &LossTable, figure: &Figure) -> usize {
     let to_set = |bits: u32| Vec::from_iter((0..table.len()).filter(|at| bits >> at & 1 == 1));
     let is_lost =
         |set: &Vec<usize>| set.iter().all(|&a| set.iter().all(|&b| table[a][b].contains(figure)));
@@ -139,14 +158,14 @@ mod tests {
 
     #[test]
     fn values_that_overlap_are_chance_but_one_bad_run_of_etcd_excuses_nothing() {
-        let fails = |values: [(u64, u64); 5]| {
-            play(KEPT, &values.map(|(pintle, etcd)| failed_writes("a", pintle, etcd)))
-                .0
-                .has_failed()
+        let clear_and_unclear = |values: [(u64, u64); 5]| {
+            let runs = values.map(|(pintle, etcd)| failed_writes("a", pintle, etcd));
+            let (verdict, _) = play(KEPT, &runs);
+            (verdict.pintle_losses.len(), verdict.unclear_losses.len())
         };
         // Both servers were etcd in these replays.
-        assert!(!fails([(25, 36), (42, 27), (42, 26), (32, 19), (51, 42)]));
-        assert!(fails([(42, 60), (42, 27), (42, 26), (36, 19), (51, 20)]));
+        assert_eq!(clear_and_unclear([(25, 36), (42, 27), (42, 26), (32, 19), (51, 42)]), (0, 1));
+        assert_eq!(clear_and_unclear([(42, 60), (42, 27), (42, 26), (36, 19), (51, 20)]), (1, 0));
     }
 
     #[test]

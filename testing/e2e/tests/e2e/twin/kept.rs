@@ -24,7 +24,13 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<(String, Schedule)>> {
 
 /// Adds a schedule to a file, unless the file has it under any name.
 pub(super) fn add(path: &Path, name: &str, schedule: &Schedule) -> anyhow::Result<()> {
-    if read(path)?.iter().all(|(_, kept)| kept != schedule) {
+    let (names, schedules): (Vec<_>, Vec<_>) = read(path)?.into_iter().unzip();
+    if !schedules.contains(schedule) {
+        // After a change of the generator, the same seed has another schedule.
+        let mut name = name.to_owned();
+        while names.contains(&name) {
+            name += "-again";
+        }
         let text = std::fs::read_to_string(path)?;
         std::fs::write(path, format!("{}\n{name}: {schedule}\n", text.trim_end()))?;
         eprintln!("{name} was added to {}: commit it", path.display());
@@ -43,5 +49,8 @@ fn a_failed_schedule_is_added_once_behind_the_kept_ones() {
     add(&copy, "first", &schedule).unwrap();
     add(&copy, "second", &schedule).unwrap();
     expected.push(("first".to_owned(), schedule));
+    let other: Schedule = "Kill at all 0.1-0.3 s".parse().unwrap();
+    add(&copy, "first", &other).unwrap();
+    expected.push(("first-again".to_owned(), other));
     assert_eq!(read(&copy).unwrap(), expected);
 }

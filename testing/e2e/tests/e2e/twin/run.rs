@@ -1,6 +1,7 @@
 //! One run of a schedule on three members.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -26,6 +27,16 @@ const HEALING_TIME: Duration = Duration::from_secs(15);
 
 /// The start of the values that the clients list.
 const LISTED_VALUE: &str = "a listed value";
+
+/// The context of an error that has occurred before the first fault.
+#[derive(Debug)]
+pub(super) struct NotStarted;
+
+impl fmt::Display for NotStarted {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("before the first fault")
+    }
+}
 
 /// The programs of a twin run.
 pub(super) struct Programs {
@@ -66,14 +77,15 @@ fn run(
         programs,
         server,
         schedule,
-        cluster: Cluster::start_with_sync_faults("twin", &[first; 3], &flags)?,
+        cluster: Cluster::start_with_sync_faults("twin", &[first; 3], &flags)
+            .context(NotStarted)?,
         members: [0, 1, 2],
         followers_have_roles: false,
         loads: BTreeMap::new(),
         heals,
         clone: None,
     };
-    let outcome = run.start_clients().and_then(|clients| {
+    let outcome = run.start_clients().context(NotStarted).and_then(|clients| {
         let first_term = run.term();
         run.apply_schedule()?;
         let outcome = run.finish(clients)?;

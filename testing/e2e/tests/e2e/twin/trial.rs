@@ -3,22 +3,26 @@
 use std::fmt;
 use std::path::Path;
 
+use anyhow::Context as _;
+
 use super::accepted::{DIFFERENCES, difference_in};
 use super::comparison::{Figure, Margins, Pair};
 use super::judge::{Judge, Verdict};
 use super::outcome::Outcome;
-use super::run::{Programs, run_both};
+use super::run::{NotStarted, Programs, run_both};
 use super::schedule::Schedule;
 
-/// The number of runs of a schedule in which etcd has no result, at which the trial gives up.
-const MAX_ETCD_ERRORS: usize = 3;
+/// The number of runs of a schedule that cannot be judged, at which the trial gives up.
+const MAX_ERRORS: usize = 3;
 
 /// A schedule with its runs.
 pub(super) struct Trial {
     pub(super) name: String,
     pub(super) schedule: Schedule,
     runs: Vec<Pair>,
-    /// `None` if etcd's runs had no results to compare with.
+    /// The reasons why further runs could not be judged.
+    errors: Vec<String>,
+    /// `None` after too many errors.
     verdict: Option<Verdict>,
 }
 
@@ -33,28 +37,19 @@ impl Trial {
     ) -> Self {
         let logs = logs.join(&name);
         std::fs::create_dir_all(&logs).unwrap();
-        let mut trial = Self { name, schedule, runs: Vec::new(), verdict: None };
-        let mut etcd_errors = 0;
-        while trial.verdict.is_none() && etcd_errors < MAX_ETCD_ERRORS {
+        let mut trial =
+            Self { name, schedule, runs: Vec::new(), errors: Vec::new(), verdict: None };
+        while trial.verdict.is_none() && trial.errors.len() < MAX_ERRORS {
             let logs = logs.join(format!("run-{}", trial.runs.len() + 1));
-            let [pintle, etcd] = run_both(programs, &trial.schedule, &logs);
-            // A cluster that cannot be read in the end may have lost its data.
-            let pintle = pintle.unwrap_or_else(|error| Outcome {
-                violations: vec![format!("no result: {error:#}")],
-                ..Outcome::default()
-            });
-            if let Err(error) = &etcd {
-                eprintln!("{}: etcd has no result: {error:#}", trial.name);
-                etcd_errors += 1;
-            }
-            if etcd.is_ok() || !pintle.violations.is_empty() {
-                let was_leader_cut_off = trial.schedule.cuts_off_leader();
-                trial.runs.push(Pair {
-                    pintle,
-                    etcd: etcd.unwrap_or_default(),
-                    was_leader_cut_off,
-                });
-                trial.verdict = judge.verdict(&trial.schedule, &trial.runs);
+            match to_pair(run_both(programs, &trial.schedule, &logs), &trial.schedule) {
+                Ok(run) => {
+                    trial.runs.push(run);
+                    trial.verdict = judge.verdict(&trial.schedule, &trial.runs);
+                }
+                Err(error) => {
+                    eprintln!("{}: {error:#}", trial.name);
+                    trial.errors.push(error.to_string());
+                }
             }
         }
         eprintln!("{}", trial.headline());
@@ -80,7 +75,7 @@ impl Trial {
     }
 
     fn result(&self) -> String {
-        let Some(verdict) = &self.verdict else { return "FAILED: etcd has no result".to_owned() };
+        let Some(verdict) = &self.verdict else { return "FAILED: no verdict".to_owned() };
         let list = |figures: &[Figure]| match figures {
             [only] => only.to_string(),
             _ => format!("{} and {} more", figures[0], figures.len() - 1),
@@ -89,6 +84,8 @@ impl Trial {
             format!("FAILED: {}", violation.lines().next().unwrap_or_default())
         } else if !verdict.pintle_losses.is_empty() {
             format!("FAILED: pintle is worse in {}", list(&verdict.pintle_losses))
+        } else if !verdict.unclear_losses.is_empty() {
+            format!("unclear, because the values overlap: {}", list(&verdict.unclear_losses))
         } else if let Some(difference) = verdict.accepted {
             format!("accepted: {difference}")
         } else if !verdict.etcd_losses.is_empty() {
@@ -97,6 +94,27 @@ impl Trial {
             "ok".to_owned()
         }
     }
+}
+
+/// Combines the results of both servers. Returns an error if the run says nothing about the
+/// schedule, and must be repeated.
+fn to_pair(
+    [pintle, etcd]: [anyhow::Result<Outcome>; 2],
+    schedule: &Schedule,
+) -> anyhow::Result<Pair> {
+    let pintle = match pintle {
+        Ok(outcome) => outcome,
+        Err(error) if error.is::<NotStarted>() => return Err(error.context("pintle has no result")),
+        // A cluster that cannot be read in the end may have lost its data.
+        Err(error) => {
+            Outcome { violations: vec![format!("no result: {error:#}")], ..Outcome::default() }
+        }
+    };
+    let etcd = match pintle.violations.is_empty() {
+        true => etcd.context("etcd has no result")?,
+        false => etcd.unwrap_or_default(),
+    };
+    Ok(Pair { pintle, etcd, was_leader_cut_off: schedule.cuts_off_leader() })
 }
 
 impl fmt::Display for Trial {
@@ -136,7 +154,25 @@ pub(super) fn print_summary(programs: &Programs, margins: Margins, trials: &[Tri
             eprintln!("summary: {name}: accepted; seen in {count} of {possible} such schedules");
         }
     }
-    for trial in trials.iter().filter(|trial| !trial.has_passed()) {
-        eprintln!("summary: {}: {}", trial.name, trial.result());
+    for trial in trials {
+        for error in &trial.errors {
+            eprintln!("summary: {}: a run was not judged, because {error}", trial.name);
+        }
+        if !trial.has_passed() || trial.verdict_is(|it| !it.unclear_losses.is_empty()) {
+            eprintln!("summary: {}: {}", trial.name, trial.result());
+        }
     }
+}
+
+#[test]
+fn an_error_of_pintle_is_a_violation_once_the_faults_have_begun() {
+    let (fine, failed) = (|| Ok(Outcome::default()), || Err(anyhow::anyhow!("no member serves")));
+    let violations = |results| {
+        to_pair(results, &Schedule::default()).ok().map(|run| run.pintle.violations.len())
+    };
+    assert_eq!(violations([fine(), fine()]), Some(0));
+    assert_eq!(violations([failed(), fine()]), Some(1));
+    assert_eq!(violations([failed(), failed()]), Some(1));
+    assert_eq!(violations([failed().context(NotStarted), fine()]), None);
+    assert_eq!(violations([fine(), failed()]), None);
 }
