@@ -27,13 +27,14 @@ const (
 	quotas    = "- prefix: /registry/*/\n  bytes: 100MB\n- prefix: /tenants/*/\n  keys: 1000\n"
 )
 
-// The settings that the leak check changes.
-var (
-	catchUpEntries = 500
-	hasBackups     = true
-)
+// The settings in which the soak test and the leak check differ.
+type settings struct {
+	catchUpEntries         int
+	hasBackups, hasLearner bool
+}
 
 type member struct {
+	settings
 	name, address string
 	isLearner     bool
 	process       *exec.Cmd
@@ -42,12 +43,7 @@ type member struct {
 }
 
 // The first member is never restarted after the upgrade.
-var members = []*member{
-	{name: "m1", address: "127.0.0.11"},
-	{name: "m2", address: "127.0.0.12"},
-	{name: "m3", address: "127.0.0.13"},
-	{name: "edge", address: "127.0.0.14", isLearner: true},
-}
+var members []*member
 
 func command(program string, arguments ...string) *exec.Cmd {
 	cmd := exec.Command(program, arguments...)
@@ -99,8 +95,16 @@ func awaitURL(url string) {
 	})
 }
 
-func formCluster(program string) {
-	if hasBackups {
+func formCluster(program string, with settings) {
+	members = []*member{
+		{settings: with, name: "m1", address: "127.0.0.11"},
+		{settings: with, name: "m2", address: "127.0.0.12"},
+		{settings: with, name: "m3", address: "127.0.0.13"},
+	}
+	if with.hasLearner {
+		members = append(members, &member{settings: with, name: "edge", address: "127.0.0.14", isLearner: true})
+	}
+	if with.hasBackups {
 		check(os.MkdirAll(bucketDir, 0o700))
 		spawn("minio", "minio", "server", "minio", "--address=127.0.0.1:9000")
 		awaitURL("http://127.0.0.1:9000/minio/health/cluster")
@@ -166,10 +170,10 @@ func (m *member) start(program, cluster string) {
 		--join-cert=%[3]s/join.crt --join-key=%[3]s/join.key --join-cacert=%[3]s/ca.crt
 		--quota-file=quotas.yml --snapshot-count=500 --snapshot-catchup-entries=%[4]d --max-wals=1
 		--auth-token-ttl=60 --bcrypt-cost=4 `,
-		m.name, "https://"+m.address+":2380", "prod/hosts/"+m.name+"/pki", catchUpEntries)
+		m.name, "https://"+m.address+":2380", "prod/hosts/"+m.name+"/pki", m.catchUpEntries)
 	if m.isLearner {
 		flags += "--auto-promote=false --learner-serves-clients"
-	} else if hasBackups {
+	} else if m.hasBackups {
 		flags += fmt.Sprintf(`--backup-url=%s %s --backup-full-interval=%s --backup-keep-daily=1
 			--backup-verify-interval=%s --backup-retention=%s`,
 			backupURL, backupKey, baseInterval, 4*baseInterval, 28*baseInterval)

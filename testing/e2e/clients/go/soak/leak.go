@@ -32,14 +32,11 @@ const (
 func checkForLeaks() {
 	// Saves CPU time in the clients.
 	debug.SetGCPercent(1000)
-	members = members[:3]
-	// A member can be a batch behind, and must not need a snapshot for that.
-	catchUpEntries = 2 * writesPerBatch
-	// Uploads move the memory of a member by 10 to 30 MiB, which would hide a leak.
-	hasBackups = false
 	// The load can overwhelm the machine, so calls may fail and are repeated.
 	disturbances.begin(time.Now())
-	formCluster(*pintle)
+	// A member can be a batch behind, and must not need a snapshot for that. Backups would move the
+	// memory of a member by 10 to 30 MiB, which would hide a leak.
+	formCluster(*pintle, settings{catchUpEntries: 2 * writesPerBatch})
 	root := connect("root", members...)
 	rounds := warmUpRounds + measuredRounds
 	batches := max(1, *leakWrites/measuredRounds/writesPerBatch)
@@ -57,6 +54,7 @@ func checkForLeaks() {
 	}
 	checkWorkDone(rounds * writesPerRound)
 	compareHashes()
+	checkLogs(time.Time{})
 	for _, member := range members {
 		growth := slope(memory[member][warmUpRounds-1:]) * (1 << 20) / float64(writesPerRound)
 		log.Printf("%s grows by %.2f bytes per write", member.name, growth)

@@ -94,7 +94,7 @@ func soak() {
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	disturb("form a cluster of the old build, and upgrade it", func() {
-		formCluster(*oldPintle)
+		formCluster(*oldPintle, settings{catchUpEntries: 500, hasBackups: true, hasLearner: true})
 		startClients(ctx, &running)
 		time.Sleep(2 * baseInterval)
 		for _, member := range members {
@@ -112,6 +112,6 @@ func soak() {
 
 	compareHashes()
 	drill()
-	checkLogs()
+	checkPeriodicWork(checkLogs(time.Now().Add(-*duration / 4)))
 	curves.checkLevel()
 }

@@ -28,8 +28,6 @@ var warningsOfDisturbances = []string{
 	"simple token is not cryptographically signed", "Health check error",
 	"Running http and grpc server on single port", "--backup-retention is less than an hour",
 	"failed to publish local member",
-	// A starting member answers a probe late, and half of the delay counts as drift.
-	"prober found high clock drift",
 	// A member is away.
 	"TCP streaming connection with remote peer", "peer became inactive", "failed to get version",
 	"prober detected unhealthy status", "cannot reach a member", "rejected connection on",
@@ -170,8 +168,9 @@ func checkDiagnosis(output string, err error, begun time.Time) {
 	}
 }
 
-// checkLogs reports each kind of warning once, and checks that the periodic work still happens.
-func checkLogs() {
+// checkLogs reports each kind of warning once. It returns how often each message has appeared since
+// a time.
+func checkLogs(since time.Time) map[string]int {
 	counts, warnings := map[string]int{}, map[string][]string{}
 	for _, member := range members {
 		for line := range strings.Lines(string(must(os.ReadFile(member.name + ".log")))) {
@@ -180,7 +179,7 @@ func checkLogs() {
 				Ts         time.Time
 			}
 			err := json.Unmarshal([]byte(line), &entry)
-			if time.Since(entry.Ts) < *duration/4 {
+			if entry.Ts.After(since) {
 				counts[entry.Msg]++
 			}
 			needsCause := entry.Level != "info" || strings.Contains(entry.Msg, "became leader")
@@ -192,6 +191,11 @@ func checkLogs() {
 	for _, lines := range warnings {
 		fail("%d warnings like this one from %s", len(lines), lines[0])
 	}
+	return counts
+}
+
+// checkPeriodicWork checks the counts of the messages in the last quarter of the run.
+func checkPeriodicWork(counts map[string]int) {
 	for _, work := range []string{
 		"finished scheduled compaction", "saved snapshot to disk", "uploaded a full backup",
 		"pruned the backup", "rehearsed a restore",
