@@ -52,7 +52,8 @@ apply:
   patches: { directory: /etc/kubernetes/patches }
 END
 kubeadm upgrade apply --config upgrade.yaml
-prints '' comm -12 before <(certificates)
+certificates >after
+prints '' comm -12 before after
 prints '*pintle_*' metrics
 check_writes
 
