@@ -62,6 +62,10 @@ impl<'a> Qualification<'a> {
         }
         let mut due = self.report.open_checks.clone();
         due.retain(|name| wanted.is_empty() || wanted.contains(name));
+        // A lucky second run could hide a lost write. Only a failed download deserves one.
+        for name in due.extract_if(.., |name| name != INSTALL && self.report.has_failed(name)) {
+            eprintln!("== {name}: has failed, and runs again once the sources have changed");
+        }
         if !due.is_empty() && self.install()? {
             for name in due.iter().filter(|name| *name != INSTALL) {
                 self.run_check(name)?;
@@ -192,9 +196,13 @@ mod tests {
         dir
     }
 
+    /// Returns the rows of the report as `| CHECK | RESULT |`, among its other lines.
     fn report(root: &Path) -> String {
-        let text = fs::read_to_string(root.join(REPORT)).unwrap();
-        text.replace(&format!(" {} |", Report::parse(&text).unwrap().sources), "")
+        let without_sources = |line: &str| match Vec::from_iter(line.split('|'))[..] {
+            [_, check, _, result, ..] => format!("|{check}|{result}|\n"),
+            _ => format!("{line}\n"),
+        };
+        fs::read_to_string(root.join(REPORT)).unwrap().lines().map(without_sources).collect()
     }
 
     #[test]
@@ -203,24 +211,38 @@ mod tests {
         let (first, clone) = (repository(), TempDir::new("qualify-clone"));
         let checks = "install:\ninstall -D /dev/null $PINTLE_BIN\n\n\
                       early:\necho '2 skipped, missing: IPv6:'; echo 'summary: x: accepted'\n\n\
-                      ci:\ntest -e $PINTLE_BIN -a -e ready.md";
+                      ci:\ntest -e $PINTLE_BIN";
         let run = |dir: &TempDir, names| Qualification::new(dir.path(), checks)?.run(names);
         let early = ["early".to_owned()];
         assert!(run(&first, &early).is_err());
         assert!(report(first.path()).contains("Checks left: ci\n"));
-        assert!(run(&first, &[]).is_err());
         commit(first.path(), "true");
-        commit(clone.path(), &format!("git clone -q {:?} . && touch ready.md", first.path()));
+        commit(clone.path(), &format!("git clone -q {:?} . && touch README.md", first.path()));
         run(&clone, &[]).unwrap();
         for (row, count) in [
             ("| install | passed |", 2),
             ("| early | passed |", 1),
             ("| early: 2 without IPv6 | skipped |", 1),
             ("| early: x | accepted |", 1),
-            ("| ci | FAILED |", 1),
             ("| ci | passed |", 1),
         ] {
             assert_eq!(report(clone.path()).matches(row).count(), count, "{row}");
+        }
+    }
+
+    #[test]
+    #[ignore = "needs git"]
+    fn a_failed_check_waits_for_other_sources_but_the_installation_does_not() {
+        let dir = repository();
+        let checks = "install:\ntest -e online.md\n\nci:\ntest -e lucky.md";
+        let passes = || Qualification::new(dir.path(), checks).unwrap().run(&[]).is_ok();
+        for file in ["online.md", "lucky.md", "fix.rs"] {
+            assert!(!passes(), "before {file}");
+            commit(dir.path(), &format!("touch {file}"));
+        }
+        assert!(passes());
+        for row in ["| install | FAILED |", "| ci | FAILED |", "| ci | passed |"] {
+            assert_eq!(report(dir.path()).matches(row).count(), 1, "{row}");
         }
     }
 

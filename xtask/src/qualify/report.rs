@@ -8,10 +8,6 @@ use anyhow::{Context as _, bail};
 pub(super) const PASSED: &str = "passed";
 pub(super) const FAILED: &str = "FAILED";
 
-/// The checks that may pass after a failure, because they depend on downloads. Any other check
-/// stays open until the sources change, so that a lucky second run cannot hide a lost write.
-const REPEATABLE: [&str; 2] = ["install", "ci"];
-
 const INTRODUCTION: &str = "# Qualification\n\n\
     `cargo xtask qualify` writes this report, and continues from it.\n\
     [TESTING.md](../TESTING.md#qualifying-a-commit) explains it.\n";
@@ -71,10 +67,14 @@ impl Report {
         })
     }
 
+    /// Returns whether a check has run to its end with these sources, and has failed.
+    pub(super) fn has_failed(&self, check: &str) -> bool {
+        let mut own_rows = self.rows.iter().filter(|row| row.sources == self.sources);
+        own_rows.any(|row| row.check == check && row.result == FAILED)
+    }
+
     pub(super) fn add(&mut self, check: &str, result: &str, minutes: &str) {
-        let is_failure = |row: &Row| row.check == check && row.result == FAILED;
-        let has_failed = self.rows.iter().any(|row| row.sources == self.sources && is_failure(row));
-        if result == PASSED && (!has_failed || REPEATABLE.contains(&check)) {
+        if result == PASSED {
             self.open_checks.retain(|name| name != check);
         }
         let [check, result, minutes] = [check, result, minutes].map(|it| it.replace('|', "/"));
@@ -129,14 +129,6 @@ mod tests {
 
         let next = resume(&fixed, "0000003");
         assert_eq!((next.seed, next.open_checks.len(), next.rows.len()), (3, 2, 0));
-    }
-
-    #[test]
-    fn a_lucky_second_run_does_not_close_a_failed_check() {
-        let mut report = Report::resume(None, "0000001".to_owned(), &["kills"]);
-        report.add("kills", FAILED, "1");
-        report.add("kills", PASSED, "1");
-        assert_eq!(report.open_checks, ["kills"]);
     }
 
     #[test]
