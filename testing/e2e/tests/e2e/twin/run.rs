@@ -85,7 +85,12 @@ fn run(
         heals,
         clone: None,
     };
-    let outcome = run.start_clients().context(NotStarted).and_then(|clients| {
+    let mut clients = run.start_clients();
+    // A member that has crashed is a result, not a problem of the test.
+    if !(0..3).any(|at| run.cluster.has_ended(at)) {
+        clients = clients.context(NotStarted);
+    }
+    let outcome = clients.and_then(|clients| {
         let first_term = run.term();
         run.apply_schedule()?;
         let outcome = run.finish(clients)?;

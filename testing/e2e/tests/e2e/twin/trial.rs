@@ -48,7 +48,7 @@ impl Trial {
                 }
                 Err(error) => {
                     eprintln!("{}: {error:#}", trial.name);
-                    trial.errors.push(error.to_string());
+                    trial.errors.extend(format!("{error:#}").lines().take(1).map(str::to_owned));
                 }
             }
         }
