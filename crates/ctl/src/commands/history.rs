@@ -35,7 +35,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let arguments = context.arguments();
     let key = arguments.bytes(0).filter(|key| !key.is_empty() && arguments.words.len() == 1);
     let key = key.ok_or_else(|| Error::bad_arguments("history needs one argument: the key"))?;
-    let history = read_history(context, key).await?;
+    let (history, _) = read_history(context, key, |_| false).await?;
     if history.compact_revision > 0 {
         context.write_error_line(format_args!(
             "The history up to revision {} is compacted; --from-backup may have more.",
@@ -46,12 +46,18 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 }
 
 /// Returns the versions of a key in the backup of `--from-backup`, or else in the cluster.
-pub(super) async fn read_history(context: &mut Context, key: Vec<u8>) -> Result<History, Error> {
+/// Also returns the number of older bases that were not read, because `is_enough` was satisfied.
+pub(super) async fn read_history(
+    context: &mut Context,
+    key: Vec<u8>,
+    is_enough: impl Fn(&[KeyVersion]) -> bool + Send + 'static,
+) -> Result<(History, usize), Error> {
     if context.flags().text("from-backup").is_empty() {
-        return read_from_cluster(context, key).await;
+        return Ok((read_from_cluster(context, key).await?, 0));
     }
-    let versions = with_backup(context, move |backup, run| backup.read_history(&key, run)).await?;
-    Ok(History { versions, compact_revision: 0 })
+    let (versions, unread_bases) =
+        with_backup(context, move |backup, run| backup.read_history(&key, run, is_enough)).await?;
+    Ok((History { versions, compact_revision: 0 }, unread_bases))
 }
 
 async fn read_from_cluster(context: &mut Context, key: Vec<u8>) -> Result<History, Error> {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use pintle_backup::{Plan, Point, Replay, Routes, RunId};
+use pintle_backup::{Ownership, Plan, Point, Replay, Routes, RunId};
 use pintle_print::key_history::KeyVersion;
 use pintle_print::progress::{Progress, Unit};
 use pintle_proto::Message as _;
@@ -129,13 +129,24 @@ impl Backup {
 
     /// Returns the versions of a key at all points that can be restored, the oldest first. Of the
     /// changes in a gap it has only the result.
-    pub fn read_history(&self, key: &[u8], run: &str) -> Result<Vec<KeyVersion>, Error> {
+    ///
+    /// It reads the newest base first, and stops as soon as `is_enough` accepts the versions. It
+    /// also returns the number of bases that it has not read.
+    pub fn read_history(
+        &self,
+        key: &[u8],
+        run: &str,
+        is_enough: impl Fn(&[KeyVersion]) -> bool,
+    ) -> Result<(Vec<KeyVersion>, usize), Error> {
         let (routes, run) = self.routes_for(run)?;
         let scratch = ScratchDir::new(&self.disk, Path::new(""))?;
-        let routes = routes.of_run_or_owner(run);
+        let owner = routes.owner().and_then(Ownership::into_owner).ok();
+        let mut routes = routes.of_run_or_owner(run);
+        // The newest base may have no log, or be from a member that has stopped since.
+        routes.sort_by_key(|route| (Some(route.history) == owner, route.end.revision));
         let bar = Progress::new("Reading the backup", Unit::Items, Some(routes.len() as u64));
         let mut versions = Vec::new();
-        for route in routes {
+        while let Some(route) = routes.pop_if(|_| !is_enough(&versions)) {
             let plan = route.whole();
             let replay = Replay::begin(&self.store, &plan, scratch.db(), &|_, _| {})?;
             let mut current = newest(replay.state(), key)?;
@@ -151,11 +162,10 @@ impl Backup {
                 Ok(())
             })?;
             bar.add(1);
+            versions.sort_by_key(|version| (version.revision, version.time.is_none()));
+            versions.dedup_by(|it, first| (it.revision, &it.kv) == (first.revision, &first.kv));
         }
-        versions.sort_by_key(|version| (version.revision, version.time.is_none()));
-        versions
-            .dedup_by(|later, first| (later.revision, &later.kv) == (first.revision, &first.kv));
-        Ok(versions)
+        Ok((versions, routes.len()))
     }
 
     /// Returns the routes, and the run of `--run`. A disputed target needs a run, because the keys

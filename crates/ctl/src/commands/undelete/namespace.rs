@@ -114,13 +114,22 @@ async fn open_past<'a>(
     let mut revision = context.flags().uint("rev") as i64;
     if revision == 0 && time.is_empty() {
         let key = layout.namespace_key();
-        let history = read_history(context, key.clone().into()).await?;
-        revision = moment::find(&history.versions, exists).map_err(|reason| {
-            Error::failed(format!(
-                "cannot find the moment before the deletion of {key}: {reason}. Name that \
+        let is_enough = move |versions: &[_]| moment::is_enough(versions, exists);
+        let (history, unread_bases) = read_history(context, key.clone().into(), is_enough).await?;
+        revision = moment::find(&history.versions, exists).map_err(
+            |moment::Unknown { reason, .. }| {
+                Error::failed(format!(
+                    "cannot find the moment before the deletion of {key}: {reason}. Name that \
                  moment with --rev, or with --from-backup URL --to-time TIME"
-            ))
-        })?;
+                ))
+            },
+        )?;
+        if unread_bases > 0 {
+            context.write_error_line(format_args!(
+                "The newest deletion of {key} began after revision {revision}. {unread_bases} \
+                 older bases were not read: for an earlier namespace of this name, add --to-time."
+            ))?;
+        }
     }
     if context.flags().text("from-backup").is_empty() {
         return Ok(Source::Cluster(client, revision));

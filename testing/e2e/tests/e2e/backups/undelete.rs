@@ -93,7 +93,14 @@ fn a_key_that_the_server_refuses_is_named_and_the_others_come_back() {
 #[test]
 fn a_namespace_comes_back_as_it_was_before_kubernetes_marked_it() {
     let backup = Backup::in_directory();
-    let member = backup.start_member(&[]);
+    let mut member = backup.start_member(&[]);
+    // The oldest base cannot be read.
+    wait_for(&member, "last_revision", 1);
+    member.stop().unwrap();
+    let mut find = std::process::Command::new("find");
+    find.arg(backup.dir.join("target")).args(["-name", "part-0", "-delete"]);
+    assert!(find.status().unwrap().success());
+    member.restart(&backup.pintle).unwrap();
     let run = |arguments: &str| ctl(&backup, &member, arguments);
     let ok = |arguments: &str| ctl_ok(&backup, &member, arguments);
     let whole = r#"{"apiVersion":"v1","kind":"Any","metadata":{}}"#;
@@ -121,7 +128,9 @@ fn a_namespace_comes_back_as_it_was_before_kubernetes_marked_it() {
     assert_fails(&run(undelete), "--from-backup");
     wait_for(&member, "last_revision", 9);
     for expected in ["restored 1 objects", "restored 0 objects"] {
-        assert!(ok(&format!("{undelete} --from-backup={}", backup.url)).starts_with(expected));
+        let output = run(&format!("{undelete} --from-backup={}", backup.url));
+        assert!(output.code == 0 && output.stdout.starts_with(expected), "{output:?}");
+        assert!(output.stderr.contains("revision 6. 1 older bases were not read"), "{output:?}");
         assert_eq!(ok("get --prefix / --print-value-only"), format!("{whole}\nnew\n"));
     }
 }

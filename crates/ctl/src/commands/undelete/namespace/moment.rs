@@ -10,27 +10,42 @@ use pintle_proto::mvccpb::KeyValue;
 use super::object::content_of;
 use crate::Error;
 
+/// The reason why a history does not tell the moment.
+pub(super) struct Unknown {
+    pub(super) reason: String,
+    /// Whether older versions could help.
+    needs_older: bool,
+}
+
+/// Returns whether the search for the moment can end with these newest versions.
+pub(super) fn is_enough(history: &[KeyVersion], exists: bool) -> bool {
+    !find(history, exists).is_err_and(|unknown| unknown.needs_older)
+}
+
 /// Returns the last revision before the newest deletion in the history of a namespace's key, or the
 /// reason why that is unknown. `exists` says whether the cluster has the key now.
-pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, String> {
+pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, Unknown> {
     let versions: Vec<_> = history.iter().filter_map(|version| version.kv.as_ref()).collect();
     let is_marked = |kv: &&KeyValue| is_marked_for_deletion(&kv.value);
     let is_encrypted = |kv: &&KeyValue| decode(&kv.value).is_none();
     let last = versions.iter().rposition(|kv| is_marked(kv) || is_encrypted(kv));
     // If a later namespace is gone too, the history lacks its deletion.
     let Some(last) = last.filter(|at| exists || at + 1 == versions.len()) else {
-        return Err("the history does not have it. Check the name, or add --from-backup URL".into());
+        let reason = "the history does not have it. Check the name, or add --from-backup URL";
+        return Err(Unknown { reason: reason.into(), needs_older: true });
     };
     if is_encrypted(&versions[last]) {
         let recent = &versions[versions.len().saturating_sub(8)..];
         let revisions: Vec<_> = recent.iter().map(|kv| kv.mod_revision).collect();
-        return Err(format!(
+        let reason = format!(
             "its values are encrypted. It last changed at the revisions {revisions:?}. The \
              deletion made the last two or more of these changes, and the moment is one revision \
              before it began. Check your choice with --dry-run"
-        ));
+        );
+        let has_deletion = versions.len() < history.len();
+        return Err(Unknown { reason, needs_older: !has_deletion });
     }
-    check_one_namespace(&versions)?;
+    check_one_namespace(&versions).map_err(|reason| Unknown { reason, needs_older: false })?;
     let whole = versions[..last].iter().rposition(|kv| !is_marked(kv));
     match whole.map(|at| (versions[at], versions[at + 1])) {
         Some((whole, marked))
@@ -40,7 +55,7 @@ pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, String> 
         {
             Ok(marked.mod_revision - 1)
         }
-        _ => Err("the history lacks its beginning".into()),
+        _ => Err(Unknown { reason: "the history lacks its beginning".into(), needs_older: true }),
     }
 }
 
