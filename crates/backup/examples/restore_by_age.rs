@@ -75,6 +75,7 @@ fn fill(bucket: &Arc<Bucket>, days: u64) -> Result<()> {
         identity: Identity::default(),
         log_interval: Duration::from_secs(1),
         full_interval: Duration::from_secs(6 * 3600),
+        search_interval: Duration::from_secs(5),
         max_log_bytes: 1 << 30,
         object_bytes: pintle_backup::object_bytes(),
         merging: Merging { max_count: 600, uses_windows: true, deletes: true },

@@ -38,6 +38,8 @@ pub struct Run {
     pub bases: Vec<BaseName>,
     /// The segments, the oldest first.
     pub segments: Vec<SegmentName>,
+    /// Whether the listing has skipped to the end of a long log.
+    is_log_cut: bool,
     /// Segments that a merged one has replaced, and that are not deleted yet.
     pub(crate) replaced: Vec<SegmentName>,
     /// The names of parts, by the index of their base.
@@ -60,7 +62,10 @@ impl Catalog {
         let (mut catalog, mut runs) = (Self::default(), BTreeMap::<RunId, Run>::new());
         list_root(store, is_wanted, |listed| match listed {
             Listed::Object(name, parsed) => catalog.add(&mut runs, name, parsed),
-            Listed::Skip(id) => runs.get_mut(&id).into_iter().for_each(|run| run.segments.clear()),
+            Listed::Skip(id) => runs.get_mut(&id).into_iter().for_each(|run| {
+                run.segments.clear();
+                run.is_log_cut = true;
+            }),
         })?;
         catalog.runs = runs.into_values().collect();
         catalog.add_windows(store)?;
@@ -188,6 +193,7 @@ impl Run {
             label: None,
             bases: Vec::new(),
             segments: Vec::new(),
+            is_log_cut: false,
             replaced: Vec::new(),
             parts: BTreeMap::new(),
             temporary: Vec::new(),
@@ -232,6 +238,17 @@ impl Run {
         let others =
             [in_parts, self.origin.map(|point| point.index), self.end().map(|point| point.index)];
         others.into_iter().flatten().max().unwrap_or(0)
+    }
+
+    /// Returns the index to which the listed segments lead from its newest base, without a hole.
+    pub(crate) fn reachable_index(&self) -> u64 {
+        let base = self.bases.last().map_or(0, |base| base.position.index);
+        let first = self.segments.first().filter(|_| self.is_log_cut);
+        let start = first.map_or(base, |first| base.max(first.end.index));
+        self.segments.iter().fold(start, |index, segment| match segment.has_entry(index + 1) {
+            true => segment.end.index,
+            false => index,
+        })
     }
 
     /// Returns the origins of both runs, if they have some and are of the same cluster.

@@ -3,6 +3,10 @@ use std::path::{Path, PathBuf};
 
 use crate::{Candidate, Point, Position, RunId, UnixMillis};
 
+/// The way to end a dispute. An empty cluster must not claim the backup of the lost one.
+pub const CLAIM_ADVICE: &str = "if a cluster has lost its data, restore it first. Run `pintle \
+                                backup claim` only at a cluster that has the right data";
+
 /// The reason why a backup cannot be written, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -80,9 +84,8 @@ pub enum Error {
     Ambiguous { point: Point, runs: Vec<String> },
     /// The target has no owner.
     #[error(
-        "several clusters have used this backup; choose one with --run, or run `pintle backup \
-         claim` at the one that is to own it: {}",
-        join(.0)
+        "several clusters have used this backup: {CLAIM_ADVICE}. Until then, choose one:{}",
+        String::from_iter(.0.iter().map(|candidate| format!("\n  --run {candidate}")))
     )]
     Disputed(Vec<Candidate>),
     /// The owner has found the target emptied, and has not claimed it since.

@@ -27,9 +27,10 @@
 //! Files in reading order: `names`, `target`, `directory`, `keys`, `object`, `store`, `segment`,
 //! `manifest`; `listing`, `catalog`, `history`, `facts`, `comparison`, `owner`; `secrets`,
 //! `buffer`, `identity`, `shipper`, `uploader`; `routes`, `plan`, `times`, `replay`, `restore`,
-//! `newest`, `verify`, `prune`.
+//! `candidate`, `newest`, `verify`, `prune`.
 
 mod buffer;
+mod candidate;
 mod catalog;
 mod comparison;
 mod directory;
@@ -61,16 +62,17 @@ mod uploader;
 mod verify;
 
 pub use buffer::{Buffer, tap};
+pub use candidate::Candidate;
 pub use catalog::{Catalog, Run};
 pub use directory::Directory;
-pub use error::Error;
+pub use error::{CLAIM_ADVICE, Error};
 pub use history::{HistoryEnd, HistoryId, Origin};
 pub use identity::Identity;
 pub use keys::{KeyFileError, Keys, KeysError};
 pub use listing::has_later_run;
 pub use names::{BaseName, InvalidLabel, Position, RunId, SegmentName, UnixMillis, check_label};
 pub use newest::NewestPoint;
-pub use owner::{Candidate, Ownership, find_owner};
+pub use owner::{Ownership, find_owner};
 pub use plan::{Plan, Point};
 pub use prune::{Retention, find_expired, find_objects_of_run, may_have_last_copy};
 pub use replay::{DbFile, Progress, Replay};

@@ -67,13 +67,19 @@ pub(crate) fn list_root(
 /// Returns whether the target has a run of the same cluster that has begun later than this one. It
 /// takes one request.
 pub fn has_later_run(store: &Store, run: RunId) -> Result<bool, Error> {
-    // This character follows the slash.
-    let (start, mut next) = (format!("{ROOT}/{run}0"), None);
+    let (start, mut next) = (after_directory(&format!("{ROOT}/{run}")), None);
     store.list(ROOT, &start, &mut |name| {
         next = RunId::of_object(&name).filter(|_| name > start);
         if name > start { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     Ok(next.is_some_and(|next| next.cluster_id == run.cluster_id))
+}
+
+/// Returns a text that is sorted just after all objects in a directory. A listing must not start at
+/// the name of a directory, because stores disagree on whether that skips its objects.
+pub(crate) fn after_directory(directory: &str) -> String {
+    // This character follows the slash.
+    format!("{directory}0")
 }
 
 /// Returns a text that is sorted just before the segments of a run from this number on.
@@ -123,10 +129,13 @@ pub(crate) fn list_window(
     next: u64,
     windows: Windows,
 ) -> Result<Vec<SegmentName>, Error> {
-    let directory = run.window_directory(next);
     let mut window = segments_in(&match windows {
-        Windows::One => store.names(&directory, "")?,
-        Windows::AndLater => store.names(&run.windows_directory(), &directory)?,
+        Windows::One => store.names(&run.window_directory(next), "")?,
+        Windows::AndLater => {
+            let start =
+                next.checked_sub(1).map(|last| after_directory(&run.window_directory(last)));
+            store.names(&run.windows_directory(), &start.unwrap_or_default())?
+        }
     });
     window.retain(|segment| segment.sequence >= next);
     let is_whole = window.iter().zip(next..).all(|(segment, number)| segment.sequence == number);

@@ -11,14 +11,11 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use crate::buffer::MAX_CLOCK_LEAD;
 use crate::comparison::find_conflict;
 use crate::facts::Fact;
-use crate::{
-    BaseName, Catalog, Error, HistoryEnd, HistoryId, Position, Run, RunId, Store, UnixMillis,
-};
+use crate::{BaseName, Candidate, Catalog, Error, HistoryEnd, HistoryId, Run, Store, UnixMillis};
 
 /// The least by which a restore raises the revision, unless it keeps that.
 const MIN_REVISION_JUMP: i64 = 1_000_000_000;
@@ -31,18 +28,6 @@ pub enum Ownership {
     Owned(HistoryId),
     /// Each of these could be the owner.
     Disputed(Vec<Candidate>),
-}
-
-/// A history, or one side of a contradiction within it, as a user needs it for a choice.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Candidate {
-    /// The run with its newest data.
-    pub run: RunId,
-    pub end: Position,
-    /// The start of its first run.
-    pub start: UnixMillis,
-    /// The names of the members that have uploaded it.
-    pub members: BTreeSet<String>,
 }
 
 impl Ownership {
@@ -60,19 +45,10 @@ impl Ownership {
 pub fn find_owner(store: &Store, catalog: &Catalog) -> Result<Ownership, Error> {
     let (contenders, mut candidates) = (catalog.contenders(), Vec::new());
     for history in &contenders {
-        match find_conflict(store, catalog, *history)? {
-            Some(pair) => {
-                // Either side may have gone on in a later run.
-                let has_more = |run: &&Run| {
-                    pair.iter().any(|other| run.highest_index() > other.highest_index())
-                };
-                let later = catalog.runs_of(*history).filter(|run| run.id > pair[1].id);
-                let newest = later.filter(has_more).max_by_key(|run| run.highest_index());
-                candidates.extend(pair.into_iter().chain(newest).map(|run| Candidate::of([run])));
-            }
-            None if contenders.len() == 1 => return Ok(Ownership::Owned(*history)),
-            None => candidates.push(Candidate::of(catalog.runs_of(*history))),
-        }
+        candidates.extend(catalog.describe_sides(store, *history)?);
+    }
+    if let ([owner], 1) = (&contenders[..], candidates.len()) {
+        return Ok(Ownership::Owned(*owner));
     }
     if contenders.is_empty() {
         // The claimant's data is gone.
@@ -202,11 +178,6 @@ impl Catalog {
         })
     }
 
-    /// Describes a history if the target also has others.
-    pub fn describe_if_shared(&self, history: HistoryId) -> Option<Candidate> {
-        (self.histories().len() > 1).then(|| Candidate::of(self.runs_of(history)))
-    }
-
     /// Returns the last complete claim. Two that were made at the same time both count.
     pub(crate) fn last_claim(&self) -> Claim {
         let parts = self.facts.iter().filter_map(|fact| match *fact {
@@ -246,30 +217,4 @@ pub(crate) struct Claim {
     /// The other histories that it has seen.
     pub(crate) ended: BTreeSet<HistoryId>,
     pub(crate) next_number: u64,
-}
-
-impl Candidate {
-    /// Describes some runs of one history. There must be at least one.
-    pub(crate) fn of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
-        let runs = Vec::from_iter(runs);
-        let newest = runs.iter().max_by_key(|run| (!run.bases.is_empty(), run.highest_index()));
-        let newest = newest.expect("there is a run");
-        Self {
-            run: newest.id,
-            end: newest.end().unwrap_or(Position { time: newest.id.start, ..Position::default() }),
-            start: runs[0].id.start,
-            members: runs.iter().filter_map(|run| run.member.clone()).collect(),
-        }
-    }
-}
-
-impl fmt::Display for Candidate {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}", self.run)?;
-        if !self.members.is_empty() {
-            let names = Vec::from_iter(self.members.iter().map(String::as_str));
-            write!(out, " of {}", names.join(" and "))?;
-        }
-        write!(out, ", from {} up to {}", self.start, self.end)
-    }
 }

@@ -65,6 +65,8 @@ pub struct ShipperOptions {
     pub log_interval: Duration,
     /// The interval of bases.
     pub full_interval: Duration,
+    /// The interval of the searches for lost objects.
+    pub search_interval: Duration,
     /// A base comes earlier once the log since the last one exceeds both this and the db file.
     pub max_log_bytes: u64,
     /// The size of parts, and about the largest one of segments.
@@ -89,6 +91,8 @@ pub struct ShipperStatus {
     pub shipped: Option<Position>,
     /// The index up to which the target has both a base and all entries of its log.
     pub logged_index: Option<u64>,
+    /// The last index that its run had uploaded a minute ago. Each listing must have that by now.
+    pub listable_index: u64,
     /// The size of the entries that are not uploaded yet.
     pub pending_bytes: usize,
     /// The number of runs that have ended because they missed an entry or lost an object, or that
@@ -214,6 +218,7 @@ impl Shipper {
         self.status.shipped = run.newest_point().or(self.status.shipped);
         let logged_index = run.log_end.map_or(run.first_index - 1, |end| end.index);
         self.status.logged_index = run.complete.map(|_| logged_index).or(self.status.logged_index);
+        self.status.listable_index = run.inventory.listable_index(self.buffer.now());
         if run.has_ended && run.unsent.is_none() && run.base.is_none() {
             self.end_run();
             return stepped.map(|_| Duration::ZERO);
@@ -351,7 +356,7 @@ impl Shipper {
             idle_due: now + IDLE_INTERVAL,
             unsent: None,
             merger: Merger::new(self.options.merging, self.options.object_bytes.get() as usize),
-            inventory: Inventory::default(),
+            inventory: Inventory::new(self.options.search_interval),
             has_ended: false,
             base: None,
             begun: Position::default(),

@@ -21,6 +21,7 @@ use super::*;
 mod bad_days;
 mod merges;
 mod newest;
+mod odd_stores;
 mod origins;
 mod owners;
 mod times;
@@ -106,6 +107,7 @@ impl Place {
             identity: Identity { cluster_id, ..self.identity.clone() },
             log_interval: Duration::from_secs(1),
             full_interval: 6 * HOUR,
+            search_interval: Duration::from_secs(5),
             max_log_bytes: u64::MAX,
             object_bytes: NonZeroU64::new(16 << 10).unwrap(),
             merging: self.merging,

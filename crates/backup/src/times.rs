@@ -73,16 +73,32 @@ impl Route {
 impl Routes<'_> {
     /// Returns the restorable ranges, the oldest first.
     pub fn ranges(&self) -> Result<Vec<Range>, Error> {
-        let mut ranges: Vec<(Range, Option<BaseName>)> = Vec::new();
+        Ok(self.join_routes(|_, _| true)?.into_iter().map(|(_, range)| range).collect())
+    }
+
+    /// Like [`Routes::ranges`], but split so that all points of a range can be restored by one run.
+    pub fn ranges_by_run(&self) -> Result<Vec<(RunId, Range)>, Error> {
+        self.join_routes(|first, next| first == next)
+    }
+
+    /// Returns each range with the run of its first base. `may_join` gets that run, and that of a
+    /// later base.
+    fn join_routes(
+        &self,
+        may_join: fn(RunId, RunId) -> bool,
+    ) -> Result<Vec<(RunId, Range)>, Error> {
+        let mut ranges: Vec<(RunId, Range, Option<BaseName>)> = Vec::new();
         for route @ Route { history, base, segments, next, .. } in &self.all {
             let end = self.last_current_point(route)?;
-            let at =
-                ranges.iter().position(|(_, next)| *next == Some(*base)).unwrap_or_else(|| {
-                    let (history, start) = (*history, base.position);
-                    ranges.push((Range { history, runs: Vec::new(), start, end, bases: 0 }, None));
-                    ranges.len() - 1
-                });
-            let (range, awaited) = &mut ranges[at];
+            let earlier = ranges
+                .iter()
+                .position(|(run, _, next)| *next == Some(*base) && may_join(*run, base.run));
+            let at = earlier.unwrap_or_else(|| {
+                let (history, start, runs) = (*history, base.position, Vec::new());
+                ranges.push((base.run, Range { history, runs, start, end, bases: 0 }, None));
+                ranges.len() - 1
+            });
+            let (_, range, awaited) = &mut ranges[at];
             range
                 .runs
                 .extend([base.run].into_iter().chain(segments.iter().map(|segment| segment.run)));
@@ -92,7 +108,7 @@ impl Routes<'_> {
             *awaited = next.filter(|next| next.position.time <= end.time);
             (range.end, range.bases) = (end, range.bases + 1);
         }
-        Ok(ranges.into_iter().map(|(range, _)| range).collect())
+        Ok(ranges.into_iter().map(|(run, range, _)| (run, range)).collect())
     }
 
     pub(crate) fn plan_time(

@@ -1,7 +1,8 @@
 //! The check of a member that uploads whether its cluster owns the target, and its claim.
 //!
 //! The guarantee: [`TargetStatus::Owner`] means that a plain restore takes the history of this
-//! member, and can open its newest base with the member's keys.
+//! member, can open its newest base with the member's keys, and lists all that the member had
+//! uploaded a minute before.
 
 use crate::comparison::{Comparison, compare_ends, find_conflict};
 use crate::facts::Fact;
@@ -16,6 +17,8 @@ pub enum TargetStatus {
     Owner(HistoryId),
     /// It owns the target, but its earlier uploads to this URL are gone.
     Emptied,
+    /// It owns the target, but the listing lacks some of its log, which a restore would miss.
+    PartlyListed(HistoryId),
     OtherOwner(Candidate),
     Disputed(Vec<Candidate>),
     /// It must begin a new run, in the history with this number.
@@ -33,6 +36,8 @@ pub struct Uploader<'a> {
     pub identity: &'a Identity,
     /// Its run, if that had a base before the listing. A full target may keep it from getting one.
     pub run: Option<RunId>,
+    /// The [index that the listing must reach](crate::ShipperStatus::listable_index).
+    pub listable_index: u64,
 }
 
 impl Uploader<'_> {
@@ -84,6 +89,8 @@ impl Uploader<'_> {
         }
         Ok(if catalog.is_emptied(owner) {
             TargetStatus::Emptied
+        } else if own.is_some_and(|own| own.reachable_index() < self.listable_index) {
+            TargetStatus::PartlyListed(owner)
         } else {
             TargetStatus::Owner(owner)
         })

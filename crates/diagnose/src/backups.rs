@@ -74,8 +74,8 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
             Finding::warning(format!("{subject} {newest}"), remedy)
         } else if highest("disputed") > 0.0 {
             let text = "is also used by another cluster, or has lost its earlier backups";
-            let remedy =
-                "find the cause in the members' logs, mend it, and run `pintle backup claim`";
+            let remedy = "find the cause in the members' logs. If this cluster has lost its data, \
+                          restore it. Otherwise mend the cause, and run `pintle backup claim`";
             Finding::warning(format!("{subject} {text}"), remedy)
         } else if highest("unreadable") > 0.0 {
             Finding::warning(format!("{subject} cannot be read, so a restore may fail"), remedy)

@@ -74,6 +74,10 @@ struct Signals {
     needs_new_run: bool,
     /// The current run once it has a base, and the size of the db file in its last one.
     last_base: Option<(RunId, u64)>,
+    /// The index that a listing of that run must reach.
+    listable_index: u64,
+    /// The last run whose listing has fallen short, and the time of that.
+    shortfall: Option<(RunId, tokio::time::Instant)>,
 }
 
 /// Checks the key file, and the options and credentials of the targets. Sends no request.

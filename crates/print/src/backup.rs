@@ -44,6 +44,8 @@ pub struct NamedBackup {
 pub struct Listing {
     /// The oldest first.
     pub ranges: Vec<Range>,
+    /// The same points for the table, in which each range has only the run that restores it.
+    pub rows: Vec<Range>,
     /// The points before and after each time that cannot be restored.
     pub gaps: Vec<(Point, Point)>,
     /// The oldest first.
@@ -71,12 +73,11 @@ impl Point {
 
 impl Printable for Listing {
     fn simple(&self, _hex: bool) -> String {
-        let rows = self.ranges.iter().map(|Range { runs, start, end, bases }| {
+        let rows = self.rows.iter().map(|Range { runs, start, end, bases }| {
             let revisions = format!("{} to {}", start.revision, end.revision);
-            let run = runs.last().cloned().unwrap_or_default();
-            vec![start.time.clone(), end.time.clone(), revisions, bases.to_string(), run]
+            vec![start.time.clone(), end.time.clone(), revisions, bases.to_string(), runs.join(" ")]
         });
-        let header = ["from", "to", "revisions", "bases", "last run"];
+        let header = ["from", "to", "revisions", "bases", "run"];
         let mut text = table::render(&header, &rows.collect::<Vec<_>>());
         let rows = self.names.iter().map(|NamedBackup { name, run, point }| {
             vec![name.clone(), point.time.clone(), point.revision.to_string(), run.clone()]

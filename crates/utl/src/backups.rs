@@ -12,10 +12,13 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use pintle_backup::{Catalog, DbFile, HistoryId, Keys, Ownership, Position, Routes, Store};
+use pintle_backup::{
+    CLAIM_ADVICE, Candidate, Catalog, DbFile, HistoryId, Keys, Ownership, Position, Routes, Store,
+};
 use pintle_env::{Disk, Random};
 use pintle_print::backup::Point;
 use pintle_print::finding::Finding;
+use pintle_restore::quote_for_shell;
 use pintle_targets::TargetUrl;
 
 use crate::Error;
@@ -31,6 +34,8 @@ pub struct Backup {
     pub(crate) store: Store,
     pub(crate) catalog: Catalog,
     disk: Arc<dyn Disk>,
+    /// The start of a command that restores it, with the URL and the key file.
+    restore_command: String,
 }
 
 /// A directory for the db file of a replay, which is removed with this value.
@@ -52,6 +57,11 @@ impl Backup {
         key_file: &Path,
         run: &str,
     ) -> Result<Self, Error> {
+        let mut restore_command = format!("pintle backup restore {}", quote_for_shell(url));
+        if key_file != Path::new("") {
+            restore_command += " --backup-key-file=";
+            restore_command += &quote_for_shell(&key_file.to_string_lossy());
+        }
         let url = parse_url(url)?;
         let keys = Keys::read(key_file).map_err(|it| Error::BadBackup(it.to_string()))?;
         let target = pintle_targets::open_for_reading(&url, &disk, warn);
@@ -61,7 +71,7 @@ impl Backup {
         if catalog.runs.is_empty() {
             return Err(Error::BadBackup(format!("there is no backup at {url}: check the URL")));
         }
-        Ok(Self { store, catalog, disk })
+        Ok(Self { store, catalog, disk, restore_command })
     }
 }
 
@@ -74,17 +84,25 @@ fn warn(text: &str) {
     let _ = writeln!(std::io::stderr(), "warning: {text}");
 }
 
-/// Returns a warning if the target has no owner, or may be a bare mount point.
-fn describe_dispute(routes: &Routes<'_>) -> Result<Option<Finding>, Error> {
+/// Returns warnings if the target has no owner, or may be a bare mount point.
+fn describe_dispute(routes: &Routes<'_>, restore_command: &str) -> Result<Vec<Finding>, Error> {
     let candidates = match routes.owner()? {
         Ownership::Disputed(candidates) => candidates,
-        Ownership::Owned(owner) => return Ok(describe_emptied(routes.catalog, owner)),
-        Ownership::Empty => return Ok(None),
+        Ownership::Owned(owner) => {
+            return Ok(Vec::from_iter(describe_emptied(routes.catalog, owner)));
+        }
+        Ownership::Empty => return Ok(Vec::new()),
     };
-    let candidates: Vec<_> = candidates.iter().map(ToString::to_string).collect();
-    let text = format!("several clusters have used this backup: {}", candidates.join("; "));
-    let remedy = "choose one with --run, or run `pintle backup claim` at the one that is to own it";
-    Ok(Some(Finding::warning(text, remedy)))
+    let dispute = Finding::warning("several clusters have used this backup", CLAIM_ADVICE);
+    let clusters = candidates.iter().map(|it| describe_cluster("one of them", it, restore_command));
+    Ok([dispute].into_iter().chain(clusters).collect())
+}
+
+fn describe_cluster(subject: &str, cluster: &Candidate, restore_command: &str) -> Finding {
+    Finding::warning(
+        format!("{subject} has the run {cluster}"),
+        format!("if you need its newest state, run `{restore_command} --run={}`", cluster.run),
+    )
 }
 
 fn describe_emptied(catalog: &Catalog, history: HistoryId) -> Option<Finding> {

@@ -166,7 +166,7 @@ impl World {
             let (catalog, site) =
                 (Catalog::read(&self.store).map_err(failure)?, &mut self.sites[at]);
             let (store, identity, run) = (&self.store, &site.identity, site.run());
-            match (Uploader { store, catalog: &catalog, identity, run })
+            match (Uploader { store, catalog: &catalog, identity, run, listable_index: 0 })
                 .claim(site.applied())
                 .map_err(failure)?
             {

@@ -1,7 +1,7 @@
 //! Checks that the target still has the newest base of a run, and all segments after it.
 //!
-//! The guarantee: a loss is noticed within seconds if the target lists quickly. A listing that
-//! fails or lags behind the uploads never counts as one.
+//! The guarantee: the next search notices a loss. Only a download proves one, so a listing that
+//! fails, lags behind the uploads or hides objects never ends a run.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,8 +9,6 @@ use std::time::Duration;
 use crate::listing::{Windows, list_log, list_window};
 use crate::{BaseName, Error, SegmentName, Store, segment};
 
-/// The time between two searches, for each page that they have to list.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 const OBJECTS_PER_PAGE: usize = 1000;
 /// The time for which the listings of some stores may lack a new object.
 const LISTING_DELAY: Duration = Duration::from_secs(60);
@@ -25,8 +23,12 @@ pub(super) struct Inventory {
     uploaded: u64,
     /// The number of those that are in no window any more.
     merged: u64,
-    /// The latest of them, each with the time of its upload.
-    recent: VecDeque<(SegmentName, Duration)>,
+    /// The segments that are still needed, without those that a merge has replaced.
+    log: VecDeque<SegmentName>,
+    /// The last indexes of the latest uploads, each with its time. Only the first may be old.
+    uploads: VecDeque<(u64, Duration)>,
+    /// The time between two searches, for each page that they have to list.
+    interval: Duration,
     /// The time of the next search.
     due: Duration,
 }
@@ -38,7 +40,7 @@ pub struct LossSearch {
     start: Start,
     uploaded: u64,
     merged: u64,
-    recent: Vec<SegmentName>,
+    log: Vec<SegmentName>,
 }
 
 /// The result of a [`LossSearch`].
@@ -66,14 +68,18 @@ impl Start {
 }
 
 impl Inventory {
+    pub(super) fn new(interval: Duration) -> Self {
+        Self { interval, ..Self::default() }
+    }
+
     pub(super) fn note_begun(&mut self, base: BaseName, parts: u64) {
-        let after = self.recent.iter().find(|(name, _)| name.end.index > base.position.index);
-        let sequence = after.map_or(self.uploaded, |(name, _)| name.sequence);
+        let after = self.log.iter().find(|name| name.end.index > base.position.index);
+        let sequence = after.map_or(self.uploaded, |name| name.sequence);
         self.begun = Some(Start { base, parts, sequence });
     }
 
     pub(super) fn note_complete(&mut self, now: Duration) {
-        (self.complete, self.due) = (self.begun.take(), now + SEARCH_INTERVAL);
+        (self.complete, self.due) = (self.begun.take(), now + self.interval);
     }
 
     pub(super) fn note_segment(&mut self, name: SegmentName, now: Duration) {
@@ -86,16 +92,29 @@ impl Inventory {
                 start.sequence = start.sequence.max(name.sequence + 1);
             }
         }
-        while self.recent.pop_front_if(|(_, time)| *time + LISTING_DELAY < now).is_some() {}
-        self.recent.push_back((name, now));
+        let first_needed = self.complete.map_or(0, |start| start.sequence);
+        let first_needed = first_needed.min(self.merged.saturating_sub(1));
+        while self.log.pop_front_if(|first| first.sequence < first_needed).is_some() {}
+        while self.log.pop_back_if(|last| name.replaces(last)).is_some() {}
+        self.log.push_back(name);
+        while self.uploads.get(1).is_some_and(|(_, time)| *time + LISTING_DELAY < now) {
+            self.uploads.pop_front();
+        }
+        self.uploads.push_back((name.end.index, now));
+    }
+
+    /// Returns the last index that was uploaded so long ago that each listing must have it.
+    pub(super) fn listable_index(&self, now: Duration) -> u64 {
+        let old = self.uploads.iter().take_while(|(_, time)| *time + LISTING_DELAY < now);
+        old.last().map_or(0, |(index, _)| *index)
     }
 
     pub(super) fn begin_search(&mut self, store: &Store, now: Duration) -> Option<LossSearch> {
         let start = self.complete.filter(|_| now >= self.due)?;
-        self.due = now + SEARCH_INTERVAL;
-        let recent = self.recent.iter().map(|(name, _)| *name).collect();
+        self.due = now + self.interval;
+        let log = self.log.iter().copied().collect();
         let Self { uploaded, merged, .. } = *self;
-        Some(LossSearch { store: store.clone(), start, uploaded, merged, recent })
+        Some(LossSearch { store: store.clone(), start, uploaded, merged, log })
     }
 
     pub(super) fn newest_base(&self) -> Option<Start> {
@@ -107,7 +126,7 @@ impl Inventory {
         if self.complete?.base != result.base {
             return None;
         }
-        self.due = now + SEARCH_INTERVAL * result.pages;
+        self.due = now + self.interval * result.pages;
         result.loss
     }
 }
@@ -140,20 +159,14 @@ impl LossSearch {
         }
     }
 
-    fn find_lost_segment(&self, mut log: Vec<SegmentName>) -> Option<Error> {
-        let Self { store, start, .. } = self;
-        log.sort_by_key(|name| name.first_sequence);
+    fn find_lost_segment(&self, mut listed: Vec<SegmentName>) -> Option<Error> {
+        listed.sort_by_key(|name| name.first_sequence);
         let mut next = self.first_needed();
-        for name in log {
+        for name in listed {
             next = if name.has_sequence(next) { name.sequence + 1 } else { next };
         }
-        if next >= self.uploaded {
-            return None;
-        }
-        match self.recent.iter().rfind(|name| name.has_sequence(next)) {
-            Some(name) => only_loss(segment::read(store, name)),
-            None => Some(Error::MissingSegments { run: start.base.run, first: next, last: next }),
-        }
+        let suspect = self.log.iter().find(|name| name.has_sequence(next))?;
+        only_loss(segment::read(&self.store, suspect))
     }
 }
 

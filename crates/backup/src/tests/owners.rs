@@ -5,12 +5,18 @@ use crate::facts::Fact;
 
 impl Place {
     fn with_uploader<T>(&self, cluster: &Cluster, call: impl FnOnce(Uploader<'_>) -> T) -> T {
-        let run = cluster.shipper.as_ref().unwrap().status().run;
+        let ShipperStatus { run, listable_index, .. } = cluster.shipper.as_ref().unwrap().status();
         let identity = Identity { cluster_id: run.unwrap().cluster_id, ..self.identity.clone() };
-        call(Uploader { store: &self.store, catalog: &self.catalog(), identity: &identity, run })
+        call(Uploader {
+            store: &self.store,
+            catalog: &self.catalog(),
+            identity: &identity,
+            run,
+            listable_index,
+        })
     }
 
-    fn status(&self, cluster: &Cluster) -> TargetStatus {
+    pub(super) fn status(&self, cluster: &Cluster) -> TargetStatus {
         let mut member = FixedMember(cluster.state.applied().index, None);
         self.with_uploader(cluster, |uploader| uploader.check(&mut member).unwrap())
     }
@@ -49,7 +55,12 @@ fn a_wiped_cluster_disputes_the_target_also_once_it_has_more_data() {
     for point in [Point::Newest, Point::Revision(5), Point::Revision(30), after] {
         assert!(place.find(point, None).unwrap_err().contains("choose one with --run"), "{point}");
     }
-    assert!(place.find(Point::Newest, None).unwrap_err().contains(" of m1, from 1970-01-01T20"));
+    assert!(
+        place
+            .find(Point::Newest, None)
+            .unwrap_err()
+            .contains(" of m1, from revision 2 at 1970-01-01T20")
+    );
     assert_eq!(place.find(before, None), Ok((12, 1)));
     assert!(matches!(place.expired(1, 1, 0), Err(Error::Disputed(_))));
     assert_eq!(place.claim(&wiped), None);
@@ -434,5 +445,60 @@ fn a_rollback_stays_disputed_when_it_has_passed_the_lost_revision() {
     for _ in 0..5 {
         copy.write_each_second(1);
         assert!(place.is_disputed() && is_protected(&place, 0));
+    }
+}
+
+#[test]
+fn a_claim_sets_aside_other_clusters_but_not_the_source_of_a_restore() {
+    let mut place = Place::new();
+    place.start(1, 1).work(3);
+    place.start_restored(2, 1).work(5);
+    let revisions = |all: Vec<Candidate>| Vec::from_iter(all.iter().map(|it| it.end.revision));
+    let [source, restored, empty] = [1, 2, 3].map(|cluster_id| HistoryId { cluster_id, number: 0 });
+    assert_eq!(place.catalog().describe_set_aside(&place.store, restored), []);
+    assert_eq!(place.catalog().describe_higher(source, Point::Revision(3)), []);
+    let claimant = place.start(3, 3);
+    place.claim(&claimant);
+    assert_eq!(revisions(place.catalog().describe_set_aside(&place.store, empty)), [5, 7]);
+    assert_eq!(revisions(place.catalog().describe_higher(empty, Point::Newest)), [5, 7]);
+    assert_eq!(revisions(place.catalog().describe_higher(source, Point::Revision(3))), [7]);
+}
+
+#[test]
+fn a_time_after_a_wipe_does_not_hide_the_lost_cluster() {
+    let mut place = Place::new();
+    place.start(1, 1).work(9);
+    place.start(1, 2).work(2);
+    let (catalog, time) = (place.catalog(), Point::Time(UnixMillis::new(10 * HOUR)));
+    let choices = Routes::find(&place.store, &catalog).unwrap().choices(time).unwrap();
+    let choices = Vec::from_iter(choices.iter().map(|(it, point)| (it.end.revision, *point)));
+    assert_eq!(choices, [(11, Point::Newest), (4, time)]);
+    assert_eq!(catalog.describe_higher(catalog.runs[1].history, time).len(), 1);
+}
+
+#[test]
+fn each_point_is_restored_by_the_run_that_is_shown_for_it() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let buffer = cluster.stand_by(1 << 20);
+    for _ in 0..2 {
+        cluster.shipper = None;
+        place.take_over(&mut cluster, &buffer, 1);
+        cluster.work(14);
+    }
+    let claimant = place.start(2, 2);
+    place.claim(&claimant);
+    let catalog = place.catalog();
+    let routes = Routes::find(&place.store, &catalog).unwrap();
+    let rows = routes.ranges_by_run().unwrap();
+    assert!(routes.ranges().unwrap().len() < rows.len(), "a range has several runs");
+    for (run, Range { start, end, .. }) in rows {
+        for at in [start, end] {
+            assert_eq!(routes.plan(Point::Time(at.time), Some(run)).unwrap().end, at);
+        }
+    }
+    for point in (3..=30).map(Point::Revision) {
+        let [(only, _)] = &routes.choices(point).unwrap()[..] else { panic!("{point}") };
+        assert!(routes.plan(point, None).is_err() && routes.plan(point, Some(only.run)).is_ok());
     }
 }

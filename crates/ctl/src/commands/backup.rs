@@ -1,6 +1,6 @@
 //! `backup now` and `backup claim`, which the members carry out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pintle_cli::{FlagKind, flag};
 use pintle_client::{ClusterClient, Error as CallError};
@@ -56,6 +56,7 @@ async fn claim(context: &mut Context) -> Result<(), Error> {
     let listed =
         members.iter().flat_map(|it| it.client_urls.iter().map(|url| (Some(it.id), url.clone())));
     let (mut asked, mut owned, mut others) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut set_aside, mut failure) = (BTreeMap::new(), None);
     for (id, endpoint) in given.chain(listed) {
         if id.is_some_and(|id| asked.contains(&id)) {
             continue;
@@ -67,22 +68,30 @@ async fn claim(context: &mut Context) -> Result<(), Error> {
             Ok(reply) => {
                 owned.extend(reply.owned_targets);
                 others.extend(reply.other_targets);
+                let clusters = reply.set_aside.into_iter();
+                set_aside.extend(clusters.map(|it| ((it.target, it.run), it.description)));
             }
-            // It runs etcd, or has no backups.
-            Err(CallError::Status {
-                code: Code::Unimplemented | Code::FailedPrecondition, ..
-            }) => {}
-            Err(error) => return Err(error.into()),
+            Err(error) if lacks_backups(&error) => {}
+            Err(error) if owned.is_empty() => return Err(error.into()),
+            // The report must still say what the earlier members have set aside.
+            Err(error) => failure = Some(error),
         }
     }
     let mut findings =
         Vec::from_iter(owned.iter().map(|url| Finding::info(format!("this cluster owns {url}"))));
+    findings.extend(set_aside.iter().map(|((url, run), description)| {
+        Finding::warning(
+            format!("a restore from {url} now leaves out the cluster with the run {description}"),
+            format!("if you need its data, add --run={run} to `pintle backup restore`"),
+        )
+    }));
     findings.extend(members.iter().filter(|member| !asked.contains(&member.id)).map(|member| {
         let remedy = "if it uploads, repeat this command with its URL in --endpoints";
         Finding::warning(format!("the member {:?} does not answer", member.name), remedy)
     }));
     let fields = vec![("targets", json::array(owned.iter().map(|url| json::string(url))))];
     context.print(&Report { fields, findings: Findings::new(findings) }).await?;
+    failure.map_or(Ok(()), Err)?;
     match others.difference(&owned).next() {
         Some(url) => {
             Err(Error::failed(format!("no member that answers uploads to {url}: try again")))
@@ -90,6 +99,11 @@ async fn claim(context: &mut Context) -> Result<(), Error> {
         None if owned.is_empty() => Err(Error::failed("no member that answers has --backup-url")),
         None => Ok(()),
     }
+}
+
+/// Returns whether a call has failed because the member runs etcd, or has no `--backup-url`.
+fn lacks_backups(error: &CallError) -> bool {
+    matches!(error, CallError::Status { code: Code::Unimplemented | Code::FailedPrecondition, .. })
 }
 
 /// Returns the id of the member at an endpoint, and a client without a time limit for it. Returns
@@ -118,8 +132,16 @@ async fn now(context: &mut Context) -> Result<(), Error> {
     // The upload may take any time, but the wait for a connection may not.
     let quick = client.clone().with_deadline(context.deadline());
     quick.read(&StatusRequest {}).await?;
-    let client = client.with_call_timeout(context.given_timeout());
-    let reply = client.write(&BackupNowRequest { name }).await.map_err(|error| match error {
+    let (request, timeout) = (BackupNowRequest { name }, context.given_timeout());
+    let mut reply = client.with_call_timeout(timeout).write(&request).await;
+    for endpoint in context.endpoints().await? {
+        if reply.as_ref().is_err_and(lacks_backups)
+            && let Some((_, client)) = connect(context, &endpoint).await?
+        {
+            reply = client.with_call_timeout(timeout).write(&request).await;
+        }
+    }
+    let reply = reply.map_err(|error| match error {
         CallError::Status { code: Code::Unimplemented, .. } => Error::failed(
             "the endpoint is etcd, a gRPC proxy or an older pintle: use a member with --backup-url",
         ),

@@ -19,7 +19,7 @@ const GAUGES: [(&str, &str); 9] = [
     ("disputed", "Whether this member uploads to a target that its cluster does not own alone."),
     (
         "unreadable",
-        "Whether this member has failed to list the target, or to open its newest base.",
+        "Whether this member has failed to list all its uploads, or to open its newest base.",
     ),
     ("prune_failing", "Whether the last attempt of this member to delete old backups has failed."),
 ];

@@ -2,25 +2,33 @@
 
 use std::time::Duration;
 
-use pintle_backup::{Catalog, Error, Keys, Store, TargetStatus, Uploader};
+use pintle_backup::{
+    CLAIM_ADVICE, Candidate, Catalog, Error, Keys, RunId, Store, TargetStatus, Uploader,
+};
 use pintle_env::{Clock as _, RealClock};
 use tokio::runtime::Runtime;
+use tokio::time::Instant;
 
 use super::shipping::Member;
-use super::{POLL_INTERVAL, Target};
+use super::{POLL_INTERVAL, Signals, Target};
 
 /// The time for which a claim waits for the base of a new run.
 const CLAIM_TIME: Duration = Duration::from_secs(600);
-const UNLISTED: &str = "the listing lacks the base that this member has uploaded";
+/// A store that hides the open window seems right for a minute after each merge.
+const SHORTFALL_TIME: Duration = Duration::from_secs(120);
+const UNLISTED: &str = "the listing lacks objects that this member has uploaded";
 
 /// Lists the target, and returns the status of this member. It begins a new run if it has been
 /// uploading into the wrong history.
 pub(super) fn check(target: &Target, runtime: &Runtime) -> Result<(TargetStatus, Catalog), Error> {
     let (store, identity) = (&store_for_restore(target), target.identity());
-    let run = target.pause(Duration::ZERO).last_base.map(|(run, _)| run);
+    let Signals { last_base, listable_index, .. } = target.pause(Duration::ZERO);
+    let run = last_base.map(|(run, _)| run);
     let checked = Catalog::read_logs_of(store, |_| false).and_then(|catalog| {
-        let uploader = Uploader { store, catalog: &catalog, identity: &identity, run };
-        Ok((uploader.check(&mut Member::new(&target.node, runtime))?, catalog))
+        let uploader =
+            Uploader { store, catalog: &catalog, identity: &identity, run, listable_index };
+        let status = uploader.check(&mut Member::new(&target.node, runtime))?;
+        Ok((prolong_shortfall(target, run, status), catalog))
     });
     report(target, checked.as_ref().map(|(status, _)| status));
     match &checked {
@@ -34,6 +42,19 @@ pub(super) fn check(target: &Target, runtime: &Runtime) -> Result<(TargetStatus,
         _ => {}
     }
     checked
+}
+
+/// Keeps reporting a shortfall of the listing for [`SHORTFALL_TIME`] after it was last seen.
+fn prolong_shortfall(target: &Target, run: Option<RunId>, status: TargetStatus) -> TargetStatus {
+    if matches!(status, TargetStatus::PartlyListed(_)) {
+        target.signal(|signals| signals.shortfall = run.map(|run| (run, Instant::now())));
+    }
+    let last = target.pause(Duration::ZERO).shortfall;
+    let is_recent = last.is_some_and(|(of, at)| Some(of) == run && at.elapsed() < SHORTFALL_TIME);
+    match status {
+        TargetStatus::Owner(history) if is_recent => TargetStatus::PartlyListed(history),
+        status => status,
+    }
 }
 
 /// Checks that the key file of a member that does not upload opens the newest base. Other errors
@@ -61,10 +82,12 @@ fn store_for_restore(Target { store, options, .. }: &Target) -> Store {
 /// Sets the metrics, and logs a problem when it begins.
 fn report(Target { metrics, url, .. }: &Target, checked: Result<&TargetStatus, &Error>) {
     let was_unreadable = metrics.unreadable.get() > 0.0;
-    metrics.unreadable.set(f64::from(matches!(checked, Err(_) | Ok(TargetStatus::Unlisted))));
+    let is_unreadable =
+        matches!(checked, Err(_) | Ok(TargetStatus::Unlisted | TargetStatus::PartlyListed(_)));
+    metrics.unreadable.set(f64::from(is_unreadable));
     let problem = match checked {
-        Err(_) | Ok(TargetStatus::Unlisted) if was_unreadable => return,
-        Ok(TargetStatus::Unlisted) => {
+        _ if is_unreadable && was_unreadable => return,
+        Ok(TargetStatus::Unlisted | TargetStatus::PartlyListed(_)) => {
             return tracing::warn!(target = %url, error = UNLISTED, "cannot read the backup");
         }
         Err(error) => return tracing::warn!(target = %url, %error, "cannot read the backup"),
@@ -90,8 +113,7 @@ fn report(Target { metrics, url, .. }: &Target, checked: Result<&TargetStatus, &
         Some(reason) if !was_disputed => tracing::warn!(
             target = %url,
             reason,
-            remedy = "give each cluster its own URL, then run `pintle backup claim` at the one \
-                      that keeps this URL",
+            remedy = format!("{CLAIM_ADVICE}, and give the others their own URLs"),
             "this cluster does not own its backup"
         ),
         None if was_disputed => tracing::info!(target = %url, "this cluster owns its backup"),
@@ -99,13 +121,13 @@ fn report(Target { metrics, url, .. }: &Target, checked: Result<&TargetStatus, &
     }
 }
 
-/// Makes this member's cluster the owner. Returns false if the member does not upload to the
-/// target.
+/// Makes this member's cluster the owner. Returns the clusters that this sets aside, or `None` if
+/// the member does not upload to the target.
 pub(super) fn claim(
     target: &Target,
     runtime: &Runtime,
     is_given_up: &dyn Fn() -> bool,
-) -> Result<bool, String> {
+) -> Result<Option<Vec<Candidate>>, String> {
     let (clock, mut has_claimed) = (RealClock::new(), false);
     while target.node.backups().uploads(target.id) {
         let signals = target.pause(POLL_INTERVAL);
@@ -121,10 +143,10 @@ pub(super) fn claim(
         let (status, catalog) = check(target, runtime).map_err(|error| error.to_string())?;
         match status {
             // The claim of an owner still ends the histories from which it was restored.
-            TargetStatus::Owner(own)
+            TargetStatus::Owner(own) | TargetStatus::PartlyListed(own)
                 if has_claimed || catalog.describe_if_shared(own).is_none() =>
             {
-                return Ok(true);
+                return Ok(Some(catalog.describe_set_aside(&target.store, own)));
             }
             TargetStatus::Unlisted => return Err(UNLISTED.to_owned()),
             _ if clock.now() > CLAIM_TIME => return Err("the member has no leader".to_owned()),
@@ -132,7 +154,13 @@ pub(super) fn claim(
             _ if has_claimed => return Err("another cluster has arrived or claimed it".to_owned()),
             _ => {
                 let (store, identity) = (&target.store, &target.identity());
-                let uploader = Uploader { store, catalog: &catalog, identity, run: Some(run) };
+                let uploader = Uploader {
+                    store,
+                    catalog: &catalog,
+                    identity,
+                    run: Some(run),
+                    listable_index: signals.listable_index,
+                };
                 match uploader
                     .claim(target.node.backups().applied())
                     .map_err(|error| error.to_string())?
@@ -143,5 +171,5 @@ pub(super) fn claim(
             }
         }
     }
-    Ok(false)
+    Ok(None)
 }

@@ -9,9 +9,9 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
 use pintle_api::{BackupClaimHandler, BackupHandler, Code, Status};
-use pintle_backup::{Buffer, Shipper, ShipperOptions};
+use pintle_backup::{Buffer, Candidate, Shipper, ShipperOptions};
 use pintle_env::{Random, RealClock};
-use pintle_proto::pintlepb::{BackupClaimResponse, BackupPoint};
+use pintle_proto::pintlepb::{BackupClaimResponse, BackupCluster, BackupPoint};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
@@ -75,11 +75,8 @@ pub(super) fn run(targets: &[Arc<Target>], queue: &Receiver<Request>, runtime: &
                 Request::Claim(reply) => {
                     let mut claimed = BackupClaimResponse::default();
                     let result = for_each(targets, "is not claimed", |target| {
-                        let list = match ownership::claim(target, runtime, &|| reply.is_closed())? {
-                            true => &mut claimed.owned_targets,
-                            false => &mut claimed.other_targets,
-                        };
-                        list.push(target.url.to_string());
+                        let set_aside = ownership::claim(target, runtime, &|| reply.is_closed())?;
+                        add_claim(&mut claimed, target.url.to_string(), set_aside);
                         Ok(())
                     });
                     let _ = reply.send(result.map(|_| claimed));
@@ -87,6 +84,16 @@ pub(super) fn run(targets: &[Arc<Target>], queue: &Receiver<Request>, runtime: &
             }
         }
     }
+}
+
+fn add_claim(reply: &mut BackupClaimResponse, url: String, set_aside: Option<Vec<Candidate>>) {
+    let Some(clusters) = set_aside else { return reply.other_targets.push(url) };
+    reply.set_aside.extend(clusters.iter().map(|cluster| BackupCluster {
+        target: url.clone(),
+        run: cluster.run.to_string(),
+        description: cluster.to_string(),
+    }));
+    reply.owned_targets.push(url);
 }
 
 /// Works on each target. One that fails does not keep the others from their turn.

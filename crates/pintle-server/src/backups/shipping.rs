@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use pintle_backup::{Error, Merging, SearchResult, Shipper, ShipperOptions, ShipperStatus, Spool};
+use pintle_backup::{
+    Error, Member as _, Merging, SearchResult, Shipper, ShipperOptions, ShipperStatus, Spool,
+};
 use pintle_env::{Clock as _, Random, RealClock, RealDisk};
 use pintle_node::{BackupEvent, Image, Node, PendingImage};
 use pintle_proto::etcdserverpb::AlarmType;
@@ -16,6 +18,9 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const FLUSH_RETRY_PAUSE: Duration = Duration::from_millis(20);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// The intervals of the searches for lost objects. Only the requests to a bucket cost money.
+const BUCKET_SEARCH_INTERVAL: Duration = Duration::from_secs(60);
+const DIRECTORY_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_LOG_BYTES: u64 = 1 << 30;
 /// Ten minutes at the default interval. A week then has about a thousand segments.
 const MERGED_SEGMENTS: usize = 600;
@@ -45,10 +50,7 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
     let (clock, supervisor) = (RealClock::new(), target.node.backups());
     let (mut turn, mut pause) = (None::<Turn<'_>>, Duration::ZERO);
     while !target.pause(pause).is_stopping {
-        let reported = supervisor.health(target.id).reported_history;
-        if let Some(number) = reported.filter(|_| reported > target.identity().history) {
-            target.move_to_history(number);
-        }
+        follow_reported_history(target, runtime);
         if supervisor.take_new_run(target.id) || target.pause(Duration::ZERO).needs_new_run {
             target.signal(|signals| signals.needs_new_run = false);
             turn.take().iter_mut().for_each(|turn| turn.flush(&clock));
@@ -63,6 +65,22 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
     turn.iter_mut().for_each(|turn| turn.flush(&clock));
 }
 
+/// Takes the number of the history from the other members, if theirs is higher. A member that does
+/// not follow their leader may have other data than they, although the ids are the same.
+fn follow_reported_history(target: &Target, runtime: &Runtime) {
+    let higher = || {
+        let reported = target.node.backups().health(target.id).reported_history;
+        reported.filter(|_| reported > target.identity().history)
+    };
+    if let Some(number) = higher()
+        && Member::new(&target.node, runtime).is_up_to_date()
+        // Another leader may have answered, and the report may be from before its election.
+        && higher() == Some(number)
+    {
+        target.move_to_history(number);
+    }
+}
+
 fn is_corrupt(node: &Node) -> bool {
     node.status().alarms().iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt)
 }
@@ -74,6 +92,10 @@ pub(super) fn shipper_options(target: &Target, spool: &str) -> ShipperOptions {
         identity: target.identity(),
         log_interval: options.log_interval,
         full_interval: options.full_interval,
+        search_interval: match target.url.is_bucket() {
+            true => BUCKET_SEARCH_INTERVAL,
+            false => DIRECTORY_SEARCH_INTERVAL,
+        },
         max_log_bytes: MAX_LOG_BYTES,
         object_bytes: pintle_backup::object_bytes(),
         merging: Merging {
@@ -196,6 +218,9 @@ impl<'a> Turn<'a> {
                 self.target.signal(|it| it.last_base = base);
             }
             self.target.note(BackupEvent::PruneDue);
+        }
+        if status.listable_index != before.listable_index {
+            self.target.signal(|it| it.listable_index = status.listable_index);
         }
         metrics.pending_bytes.set(status.pending_bytes as f64);
         if status.has_progress_since(&before) {

@@ -256,7 +256,7 @@ fn describe(error: pintle_backup::Error) -> String {
         pintle_backup::Error::Disputed(_)
         | pintle_backup::Error::Emptied
         | pintle_backup::Error::NewerData { .. } => {
-            format!("`pintle backup restore` has to do it: {error}")
+            format!("`pintle backup restore` has to do it: {error}").replace("\n ", "")
         }
         _ => error.to_string(),
     }
@@ -304,9 +304,12 @@ fn restore(
         with_default(NoSubscriber::new(), || {
             restore_with_db(&disk, &options, restore_steps(), make_db)
         })?;
-        Ok((plan.clone(), has_v2_keys))
+        Ok((plan.clone(), has_v2_keys, routes.catalog.describe_higher(plan.history, Point::Newest)))
     };
-    let ((plan, has_v2_keys), warnings) = restore.run(anyhow::Error::downcast_ref, write)?;
+    let ((plan, has_v2_keys, higher), mut warnings) =
+        restore.run(anyhow::Error::downcast_ref, write)?;
+    let describe = |other| format!("another cluster with a higher revision has the run {other}");
+    warnings.extend(higher.iter().map(describe));
     Ok(Restored { plan, warnings, has_v2_keys })
 }
 

@@ -78,7 +78,7 @@ pub struct BackupTime {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupClaimRequest {}
 /// The URLs are without their parameters.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupClaimResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
@@ -88,6 +88,21 @@ pub struct BackupClaimResponse {
     /// The targets to which this member does not upload at the moment.
     #[prost(string, repeated, tag = "3")]
     pub other_targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The other clusters in the owned targets, whose newest data a restore takes only by its run.
+    #[prost(message, repeated, tag = "4")]
+    pub set_aside: ::prost::alloc::vec::Vec<BackupCluster>,
+}
+/// The data of one cluster in a target.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupCluster {
+    #[prost(string, tag = "1")]
+    pub target: ::prost::alloc::string::String,
+    /// The id of the run with its newest data.
+    #[prost(string, tag = "2")]
+    pub run: ::prost::alloc::string::String,
+    /// That id with the members, times and revisions of the cluster, for people.
+    #[prost(string, tag = "3")]
+    pub description: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProcessRequest {}

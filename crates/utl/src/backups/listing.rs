@@ -37,21 +37,22 @@ pub(crate) fn list(backup: &mut Backup) -> Result<Listing, Error> {
     let doubt = "the backup may have fewer gaps than these";
     let unread = backup.catalog.runs.iter().find_map(|run| routes.unread_reason(run.id));
     findings.extend(unread.map(|it| Finding::warning(it, doubt)));
-    findings.extend(describe_unknown(backup).into_iter().chain(describe_dispute(&routes)?));
-    let ranges =
-        ranges.iter().map(|Range { runs, start, end, bases, .. }| pintle_print::backup::Range {
-            runs: runs.iter().map(ToString::to_string).collect(),
-            start: printed(*start),
-            end: printed(*end),
-            bases: *bases,
-        });
+    findings.extend(describe_unknown(backup));
+    findings.extend(describe_dispute(&routes, &restore_command(backup))?);
+    let print = |range: &Range, runs: &[RunId]| pintle_print::backup::Range {
+        runs: runs.iter().map(ToString::to_string).collect(),
+        start: printed(range.start),
+        end: printed(range.end),
+        bases: range.bases,
+    };
     let gaps = gaps.iter().map(|(from, to)| (printed(*from), printed(*to))).collect();
     let names = backup.catalog.runs.iter().filter_map(|run| {
         let (name, point) = (run.label.clone()?, printed(run.bases.first()?.position));
         Some(NamedBackup { name, run: run.id.to_string(), point })
     });
     Ok(Listing {
-        ranges: ranges.collect(),
+        ranges: ranges.iter().map(|range| print(range, &range.runs)).collect(),
+        rows: routes.ranges_by_run()?.iter().map(|(run, range)| print(range, &[*run])).collect(),
         gaps,
         names: names.collect(),
         findings: Findings::new(findings),
@@ -87,7 +88,9 @@ pub(crate) fn verify(
         "restored {bases} bases, replayed {entries} entries, and compared {compared} bases with the \
          log before them"
     ));
-    let others = describe_unknown(backup).into_iter().chain(describe_dispute(&routes)?);
+    let others = describe_unknown(backup)
+        .into_iter()
+        .chain(describe_dispute(&routes, &restore_command(backup))?);
     let findings = problems.chain(incomplete).chain(others).chain([summary]);
     let fields = vec![
         ("bases", bases.to_string()),
@@ -95,6 +98,10 @@ pub(crate) fn verify(
         ("entries", entries.to_string()),
     ];
     Ok(Report { fields, findings: Findings::new(findings.collect()) })
+}
+
+fn restore_command(backup: &Backup) -> String {
+    format!("{} --data-dir=NEW_DIR", backup.restore_command)
 }
 
 fn describe_gap(from: Position, to: Position) -> Finding {

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pintle_backup::{
-    DbFile, Error as BackupError, Plan, Point, Position, Replay, Restore, Routes, RunId, Store,
+    Catalog, DbFile, Error as BackupError, Plan, Point, Position, Replay, Restore, Routes, RunId,
+    Store,
 };
 use pintle_env::{Access, Disk, Random};
 use pintle_net::InitialCluster;
@@ -26,7 +27,7 @@ use pintle_state::State;
 use sha2::{Digest as _, Sha256};
 use tracing::subscriber::{NoSubscriber, with_default};
 
-use super::{Backup, describe_dispute, describe_emptied, printed};
+use super::{Backup, describe_cluster, describe_dispute, describe_emptied, printed};
 use crate::Error;
 
 /// A restore, as the flags describe it.
@@ -37,6 +38,8 @@ pub(crate) struct RestoreRequest {
     pub(crate) destination: Destination,
     pub(crate) keeps_revision: bool,
     pub(crate) is_dry_run: bool,
+    /// The given flags that describe the result, quoted for a shell.
+    pub(crate) flags: String,
 }
 
 #[derive(Debug)]
@@ -62,23 +65,56 @@ pub(crate) struct NewMember {
 /// Restores a point. An object that is damaged, unreadable or pruned in the meantime is left out if
 /// other ones also lead there.
 pub(crate) fn restore(
-    Backup { store, catalog, disk }: Backup,
+    Backup { store, catalog, disk, restore_command }: Backup,
     request: &RestoreRequest,
     mut findings: Vec<Finding>,
 ) -> Result<Report, Error> {
+    let restore_command = format!("{restore_command} {}", request.flags);
     let restore = Restore { store: &store, catalog, point: request.point, run: request.run };
     let cause_of: fn(&Error) -> Option<&pintle_backup::Error> =
         |error| if let Error::Backup(cause) = error { Some(cause) } else { None };
-    let ((plan, revision, notes), warnings) = restore.run(cause_of, |routes, plan| {
+    let restored = restore.run(cause_of, |routes, plan| {
         let (revision, warning) = choose_revision(routes, request, plan)?;
-        let mut notes = describe_other_data(routes, request, plan)?;
+        let mut notes = describe_other_data(routes, request, plan, &restore_command)?;
         // The log lines of a replay and of `snapshot restore` would only confuse.
         let write = || write(&disk, routes, request, plan, revision);
         notes.extend(warning.into_iter().chain(with_default(NoSubscriber::new(), write)?));
         Ok((plan.clone(), revision, notes))
+    });
+    let ((plan, revision, notes), warnings) = restored.map_err(|error| {
+        ask_for_choice(&error, &store, request, &restore_command).unwrap_or(error)
     })?;
     findings.extend(warnings.into_iter().map(|text| Finding::warning(text, "")).chain(notes));
     Ok(report(request, &plan, revision, findings))
+}
+
+/// If an error asks for `--run`, returns one that has a line and a command for each choice.
+fn ask_for_choice(
+    error: &Error,
+    store: &Store,
+    RestoreRequest { point, run, .. }: &RestoreRequest,
+    restore_command: &str,
+) -> Option<Error> {
+    let (Error::Backup(error), None) = (error, run) else { return None };
+    let problem = match error {
+        BackupError::Disputed(_) | BackupError::Ambiguous { .. } => {
+            "several clusters have used this backup".to_owned()
+        }
+        BackupError::NotRestorable { has_other_runs: true, .. } => error.to_string(),
+        _ => return None,
+    };
+    let catalog = Catalog::read(store).ok()?;
+    let choices = Routes::find(store, &catalog).and_then(|routes| routes.choices(*point)).ok()?;
+    let lines = choices.iter().map(|(cluster, point)| {
+        let point = match point {
+            Point::Newest => String::new(),
+            Point::Revision(revision) => format!(" --to-revision={revision}"),
+            Point::Time(time) => format!(" --to-time={time}"),
+        };
+        format!("\n  {cluster}: {restore_command} --run={}{point}", cluster.run)
+    });
+    let text = format!("{problem}. Choose the data that you need:{}", String::from_iter(lines));
+    (!choices.is_empty()).then_some(Error::BadBackup(text))
 }
 
 /// Returns the revision of the new cluster. Its ids follow from that, so the uploads of its first
@@ -114,11 +150,16 @@ fn describe_other_data(
     routes: &Routes<'_>,
     request: &RestoreRequest,
     plan: &Plan,
+    restore_command: &str,
 ) -> Result<Vec<Finding>, Error> {
-    let dispute = match request.run {
-        None => describe_dispute(routes)?,
-        Some(_) => describe_emptied(routes.catalog, plan.history),
+    let mut findings = match request.run {
+        None => describe_dispute(routes, restore_command)?,
+        Some(_) => Vec::from_iter(describe_emptied(routes.catalog, plan.history)),
     };
+    for other in routes.catalog.describe_higher(plan.history, request.point) {
+        let subject = "another cluster with a higher revision";
+        findings.push(describe_cluster(subject, &other, restore_command));
+    }
     let choice = routes.catalog.describe_if_shared(plan.history).map(|chosen| {
         Finding::info(format!("of the clusters in this backup, this is that of the run {chosen}"))
     });
@@ -151,7 +192,8 @@ fn describe_other_data(
         let text = "only a base has this revision, so users, leases and v2 keys are those of";
         Finding::warning(format!("{text} {}", plan.end.time), "")
     });
-    Ok([dispute, choice, newer, other, lost, later].into_iter().flatten().collect())
+    findings.extend([choice, newer, other, lost, later].into_iter().flatten());
+    Ok(findings)
 }
 
 /// Writes the result with this revision, and returns the findings about it.
@@ -344,6 +386,7 @@ mod tests {
             destination: Destination::Snapshot(dir.join("restored.db")),
             keeps_revision: true,
             is_dry_run: false,
+            flags: String::new(),
         };
         let report = restore(backup, &request, Vec::new()).unwrap();
         assert!(report.fields.contains(&("base", printed(newest.position).json())));

@@ -172,9 +172,25 @@ fn restore(context: &mut Context<'_>) -> Result<(), Failure> {
         destination,
         keeps_revision: flags.bool("keep-revision"),
         is_dry_run: flags.bool("dry-run"),
+        flags: repeat_flags(flags),
     };
     let report = backups::restore(backup, &request, findings)?;
     context.print(style, &report)
+}
+
+/// Returns the given flags of a restore that describe its result, for another command line.
+fn repeat_flags(flags: &Flags) -> String {
+    let of_source = ["backup-key-file", "run", "to-name", "to-revision", "to-time"];
+    let is_repeated = |flag: &&Flag| flags.is_given(flag.name) && !of_source.contains(&flag.name);
+    let words = RESTORE.flags.iter().filter(is_repeated).map(|&Flag { name, kind, .. }| {
+        let value = match kind {
+            FlagKind::Bool => flags.bool(name).to_string(),
+            FlagKind::Path => flags.path(name).to_string_lossy().into_owned(),
+            _ => flags.text(name).to_owned(),
+        };
+        format!("--{name}={}", pintle_restore::quote_for_shell(&value))
+    });
+    Vec::from_iter(words).join(" ")
 }
 
 /// Returns the point of the flags, and says how a time was understood.

@@ -183,7 +183,8 @@ impl Survey {
         let mut steps = vec![
             step(
                 "Stop all members of the old cluster, and never start them with their old data: \
-                 a quorum of them would accept writes again. Keep their directories.",
+                 a quorum of them would accept writes again. Move their directories or volumes \
+                 to where no supervisor or pod starts them, and keep them.",
                 Vec::new(),
             ),
             step(
@@ -203,6 +204,9 @@ impl Survey {
                         Without it, that one forms a second cluster if it loses its data.";
             steps.push(step(text, Vec::new()));
         }
+        let claim = "If the members have --backup-url, check the data, and then let the new \
+                     cluster own the backup:";
+        steps.push(step(claim, vec!["pintle backup claim".to_owned()]));
         steps
     }
 }

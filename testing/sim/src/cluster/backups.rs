@@ -186,6 +186,7 @@ impl Backups {
                 identity: Identity { cluster_id: member.cluster_id(), ..Identity::default() },
                 log_interval: process.log_interval,
                 full_interval: Duration::from_secs(2 + self.random.below(20)),
+                search_interval: Duration::from_secs(5),
                 max_log_bytes: 64 << 10,
                 object_bytes: NonZeroU64::MIN
                     .saturating_add(2000 << self.random.below(self.object_sizes)),

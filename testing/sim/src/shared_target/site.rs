@@ -112,6 +112,7 @@ impl Site {
             identity: self.identity.clone(),
             log_interval: LOG_INTERVAL,
             full_interval: Duration::from_secs(1200),
+            search_interval: Duration::from_secs(5),
             max_log_bytes: u64::MAX,
             object_bytes: NonZeroU64::MIN.saturating_add(1 << 20),
             merging: Merging { max_count: 3, uses_windows: random.chance(1, 2), deletes: true },
@@ -167,7 +168,10 @@ impl Site {
         store: &Store,
         catalog: &Catalog,
     ) -> Result<TargetStatus, Error> {
-        Uploader { store, catalog, identity: &self.identity, run: self.run() }
+        // This target lists each upload at once.
+        let uploaded = self.uploads.as_ref().and_then(|(shipper, _)| shipper.status().logged_index);
+        let (run, listable_index) = (self.run(), uploaded.unwrap_or(0));
+        Uploader { store, catalog, identity: &self.identity, run, listable_index }
             .check(&mut self.machine)
     }
 }

@@ -1,4 +1,4 @@
-//! Backups in MinIO and Azurite. The tests run in a network namespace that has only loopback.
+//! Backups in real object stores. The tests run in a network namespace that has only loopback.
 
 use std::fs;
 use std::net::TcpStream;
@@ -66,6 +66,40 @@ impl Store {
             command.arg("server").arg(dir.join("data")).arg(format!("--address=127.0.0.1:{port}"));
             command
         })
+    }
+
+    fn seaweedfs(test: &str) -> Option<Self> {
+        let store = Self::start(test, |dir, port| {
+            let mut command = Command::new(in_path("weed"));
+            command.env_clear().args(["server", "-s3", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]);
+            command.args(["-master.telemetry=false", "-master.volumeSizeLimitMB=64"]);
+            command.args(["-master.peers=none", "-volume.max=30", "-s3.port.grpc=8334"]);
+            command.arg(format!("-s3.port={port}")).arg("-dir").arg(dir.path());
+            command.env("AWS_ACCESS_KEY_ID", "test").env("AWS_SECRET_ACCESS_KEY", SECRET);
+            command
+        })?;
+        store.put("backups", "");
+        Some(store)
+    }
+
+    fn rclone(test: &str) -> Option<Self> {
+        Self::start(test, |dir, port| {
+            fs::create_dir_all(dir.join("data/backups")).unwrap();
+            let mut command = Command::new(in_path("rclone"));
+            command.env_clear().args(["serve", "s3", &format!("--auth-key=test,{SECRET}")]);
+            command.arg(format!("--addr=127.0.0.1:{port}")).arg(dir.join("data"));
+            command
+        })
+    }
+
+    /// Creates a bucket or objects of S3. The path may have ranges for curl.
+    fn put(&self, path: &str, content: &str) {
+        let mut curl = Command::new("curl");
+        curl.args(["-fsS", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-X", "PUT"]);
+        curl.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-d", content, "-u"]);
+        curl.arg(format!("test:{SECRET}")).arg(format!("http://127.0.0.1:{}/{path}", self.port));
+        let output = pintle_e2e::run(&mut curl, "", self.dir.path()).unwrap();
+        assert_eq!(output.code, 0, "{output:?}");
     }
 
     fn azurite(test: &str) -> Option<Self> {
@@ -137,6 +171,38 @@ fn https_needs_the_authority_of_the_store() {
     assert_round_trip(&backup(format!("{url}&cacert={}", cacert.display()), SECRET));
 }
 
+/// Restores the newest state from the first window, and from one that follows a merge.
+fn assert_last_write_is_restored(store: &Store) {
+    let backup = backup(s3_url(store.port), SECRET);
+    backup.json("check", &[]);
+    let member = backup.start_member(&[]);
+    wait_for(&member, "last_revision", 1);
+    let (client, mut random) = (Client::connect(&member).unwrap(), pintle_env::Random::new(1));
+    // A window has room for 4 MiB after compression.
+    for mebibytes in [0, 5] {
+        for _ in 0..mebibytes {
+            let value = (0..1 << 17).flat_map(|_| random.next_u64().to_le_bytes()).collect();
+            let reply = client.call(&PutRequest { key: "big".into(), value, ..Default::default() });
+            wait_for(&member, "last_revision", reply.unwrap().header.unwrap().revision);
+        }
+        let (revision, keys) = write_keys(&member, "a");
+        wait_for(&member, "last_revision", revision);
+        assert!(read_keys(&backup.restore(&[], &[]).0).1 == keys, "after {mebibytes} MiB");
+    }
+}
+
+#[test]
+#[ignore = "needs SeaweedFS and network namespaces"]
+fn seaweedfs_restores_the_last_write() {
+    Store::seaweedfs("seaweedfs_restores_the_last_write").inspect(assert_last_write_is_restored);
+}
+
+#[test]
+#[ignore = "needs rclone and network namespaces"]
+fn rclone_restores_the_last_write() {
+    Store::rclone("rclone_restores_the_last_write").inspect(assert_last_write_is_restored);
+}
+
 #[test]
 #[ignore = "needs Azurite and network namespaces"]
 fn azurite_behind_a_bad_proxy_restores_each_revision() {
@@ -200,27 +266,7 @@ fn a_restore_outlasts_an_outage_and_lists_several_pages() {
     wait_for(&member, "last_revision", revision);
     member.kill().unwrap();
     // A listing of S3 has pages of 1,000 objects. These come before the run.
-    let url = format!("http://127.0.0.1:{}/backups/prod/v1/0/[1-1000]", store.port);
-    let mut upload = Command::new("curl");
-    upload.args([
-        "-fsS",
-        "--noproxy",
-        "*",
-        "--aws-sigv4",
-        "aws:amz:us-east-1:s3",
-        "-X",
-        "PUT",
-        &url,
-    ]);
-    upload.args([
-        "-u",
-        &format!("test:{SECRET}"),
-        "-H",
-        "x-amz-content-sha256: UNSIGNED-PAYLOAD",
-        "-d",
-        "x",
-    ]);
-    assert_eq!(pintle_e2e::run(&mut upload, "", store.dir.path()).unwrap().code, 0);
+    store.put("backups/prod/v1/0/[1-1000]", "x");
 
     proxy.set_faults(&[Fault::Unavailable]);
     let mut restore = Command::new(&backup.pintle.path);

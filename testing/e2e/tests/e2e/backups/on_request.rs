@@ -56,3 +56,19 @@ fn a_request_that_cannot_be_met_names_its_cause() {
     assert_fails(&output, &format!("{broken} has no new backup"));
     assert_eq!(backup.json("list", &[])["names"][0]["name"], "a");
 }
+
+#[test]
+fn one_endpoint_with_backups_is_enough() {
+    let backup = Backup::in_directory();
+    let mut cluster = Cluster::start("some-backups", &[&backup.pintle; 3], &[]).unwrap();
+    cluster.stop(1).unwrap();
+    cluster.add_flag(1, &backup.flag());
+    cluster.restart(1).unwrap();
+    let mut endpoints = [0, 1, 2].map(|at| cluster.member(at).endpoint());
+    for _ in 0..3 {
+        endpoints.rotate_left(1);
+        let flag = format!("--endpoints={}", endpoints.join(","));
+        let output = backup.run(&["backup", "now", "--dial-timeout=60s", &flag]);
+        assert!(output.stdout.contains("has revision 1,"), "{output:?}");
+    }
+}

@@ -225,3 +225,32 @@ fn a_rollback_by_one_entry_without_a_revision_disputes_the_target() {
     member.restart(&backup.pintle).unwrap();
     wait_for_diagnosis(&backup, &member, true);
 }
+
+#[test]
+fn the_data_that_an_empty_cluster_has_replaced_is_named_before_and_after_its_claim() {
+    let backup = Backup::in_directory();
+    let mut member = backup.start_member(&[QUICK_CHECKS]);
+    let (revision, _) = write_keys(&member, "a");
+    wait_for(&member, "last_revision", revision);
+    member.kill().unwrap();
+    member.wipe().unwrap();
+    member.restart(&backup.pintle).unwrap();
+    wait_for(&member, "disputed", 1);
+    let line_about_it = |output: String| {
+        let line = output.lines().find(|it| it.contains(&format!("up to revision {revision} ")));
+        line.expect(&output).to_owned()
+    };
+    let restore = || backup.utl("restore", &["--data-dir=it's new", "--dry-run"]);
+    let assert_restores = |line: &str| {
+        let command = line.split_once("pintle backup").unwrap().1.trim_end_matches('`');
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("\"$0\" backup{command}")]).arg(&backup.pintle.path);
+        let output = shell.current_dir(backup.dir.path()).output().unwrap();
+        let result = String::from_utf8_lossy(&output.stdout).replace("would restore", "restored");
+        assert!(result.contains(&format!("restored revision {revision} ")), "{output:?}");
+    };
+    assert_restores(&line_about_it(restore().stderr));
+    assert!(!backup.dir.join("it's new").exists());
+    assert!(line_about_it(backup.ctl(&member, &["backup", "claim"]).stdout).starts_with("warning"));
+    assert_restores(&line_about_it(restore().stdout));
+}

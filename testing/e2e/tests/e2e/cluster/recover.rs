@@ -71,6 +71,7 @@ fn the_documented_commands_bring_all_keys_back() {
     // No write is lost here, so the command must not need `--yes`.
     let write = block("sh write").replace(" --yes", "").replace("chown -R etcd: new.etcd", "");
     let steps = run(&write, dir).stdout;
+    assert!(steps.contains(" pintle backup claim\n"), "{steps}");
     assert_eq!(steps.matches(&format!(" --join http://{peer}\n")).count(), 2, "{steps}");
 
     // The steps that need systemd run in `guides::operator`.
