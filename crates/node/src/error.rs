@@ -297,7 +297,9 @@ pub enum Fatal {
         "the cluster has another history: {0}. Were other members wiped or rolled back? This \
          member keeps its data, which may be the only copy of acknowledged writes. Copy its data \
          directory, then either replace the member, or stop the others and run `pintle recover` on \
-         it: see docs/operate/another-history.md"
+         it. If the others have only started without their volumes, stop all members, put these \
+         volumes back, and only then delete the files another-history and rolled-back in each \
+         member/pintle. See docs/operate/another-history.md"
     )]
     AnotherHistory(String),
     /// The log lacks entries that this id has acknowledged, and the member has `--auto-rejoin`.

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use pintle_config::{ClusterState, MemberConfig};
-use pintle_node::rejoin::{Action, Answers, DataState, MemberList, Policy, Rejoin};
+use pintle_node::rejoin::{Action, Answers, DataState, MemberList, Policy, Rejoin, WaitKind};
 use pintle_node::{Bootstrap, Environment, Fatal, MemberId, Node};
 use pintle_peer::Dialer;
 use tokio::time::{Instant, sleep};
@@ -162,7 +162,10 @@ impl Healer {
                 }
                 policy.obstacle_to_forming = backup.obstacle().map(str::to_owned);
             }
-            let action = self.rejoin.next_action(&policy, &answers)?;
+            let action = match self.rejoin.next_action(&policy, &answers)? {
+                Action::StartAsAdded(id) => check_added(config, &dialer, id, &answers).await,
+                action => action,
+            };
             room.set_status(self.rejoin.status(&policy));
             let reason = match action {
                 Action::Start(bootstrap) => {
@@ -177,12 +180,8 @@ impl Healer {
                 Action::Restart if self.starts_with_own_log()? => return Ok(None),
                 Action::Restart => continue,
                 Action::Refuse(reason) => bail!(reason),
-                Action::Leave(reason) => {
-                    let message = "this member was removed from the cluster, and stays out";
-                    tracing::warn!(reason, "{message}");
-                    bail!(Fatal::Removed);
-                }
-                Action::Wait(reason) => reason,
+                Action::Leave(reason) => bail!(stay_out(&reason)),
+                Action::Wait(_, reason) => reason,
                 change => match self.change_members(config, change).await {
                     Ok(()) => continue,
                     Err(reason) => reason,
@@ -277,6 +276,32 @@ pub fn check_healing_files(config: &MemberConfig) -> Vec<String> {
     [credentials, snapshot, backup].into_iter().flatten().collect()
 }
 
+/// Returns the start of a member that an operator has added with this id, if it passes the checks
+/// of etcd's procedure. Otherwise the member goes on waiting for the client URLs of the others.
+async fn check_added(
+    config: &MemberConfig,
+    dialer: &Dialer,
+    id: MemberId,
+    answers: &Answers,
+) -> Action {
+    let checked = async {
+        bootstrap::without_wal(config, dialer, &bootstrap::resolve_cluster(config).await?).await
+    };
+    let problem = match pintle_logging::silenced(checked).await {
+        Ok(start @ Bootstrap::Join { member_id, .. }) if member_id == id.0 => {
+            return Action::Start(start);
+        }
+        Ok(_) => "it leads to another entry".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let no_quorum = answers.quorum.as_ref().err().map_or("", |reason| &reason.0);
+    let reason = format!(
+        "{no_quorum}. To join by peer URLs alone, it needs the --initial-cluster that `member add` \
+         has printed ({problem})"
+    );
+    Action::Wait(WaitKind::Other, reason)
+}
+
 /// `restored_token` is the token of a cluster that is formed from a snapshot or a backup.
 async fn policy(
     member: &BoundMember,
@@ -349,6 +374,11 @@ async fn urls_in_options(config: &MemberConfig) -> Vec<String> {
 fn longest_pause(answers: &Answers) -> Duration {
     let mut statuses = answers.at_urls.iter().flat_map(|answer| &answer.status);
     if statuses.any(|it| it.state == DataState::Listening) { SHORT_PAUSE } else { LONG_PAUSE }
+}
+
+fn stay_out(reason: &str) -> Fatal {
+    tracing::warn!(reason, "this member was removed from the cluster, and stays out");
+    Fatal::Removed
 }
 
 fn log_start(bootstrap: &Bootstrap, answers: &Answers) {

@@ -23,6 +23,7 @@
 //!
 //! A member that has lost data never uses its id again, because it has forgotten votes and
 //! acknowledgements. It copies no data while a `CORRUPT` alarm names another member that may run.
+//! A member that takes an added entry by peer URLs alone sees no alarms, and is as safe as in etcd.
 //!
 //! | stage | if | then | next stage |
 //! |---|---|---|---|
@@ -32,6 +33,7 @@
 //! | none, `Joining` | it is empty, and listed as an unused learner | it starts | `Unserved` |
 //! | none | the same, but an operator has added it in etcd's way | it stays a learner | none |
 //! | none, `Joining` | it is empty, and listed as an unused voter | it starts | `Joining` |
+//! | none | it was added in etcd's way, and reaches only peer URLs | it starts as in etcd | none |
 //! | none, `Joining` | it is empty, and its id has served | | `Removing` |
 //! | `Lost` | its id is listed, or the rules 1 and 2 allow its return | | `Removing` |
 //! | `Lost` | those who have confirmed its removal are wiped, or list it | it starts | that on its disk |
@@ -43,7 +45,7 @@
 //!
 //! The caller asks the other members, passes their answers to [`Rejoin::next_action`], and does
 //! what that returns. Each step follows from the marker file and the member list, so a crash or a
-//! lost reply only repeats one. `docs/operate/members.md` has the limits.
+//! lost reply only repeats one. `docs/reference/healing.md` has the limits.
 //!
 //! Files in reading order: `marker`, `answers`, `removal_evidence`, `decision`, `promotion`,
 //! `files`.
@@ -67,7 +69,7 @@ pub use answers::{
     Answer, Answers, DataState, MemberList, NoQuorum, PeerStatus, Quorum, StreamRequest,
     choose_cluster,
 };
-pub use decision::{Action, NotReplaceable, Policy, check_replaceable};
+pub use decision::{Action, NotReplaceable, Policy, WaitKind, check_replaceable};
 pub use promotion::{Promotion, PromotionDelay};
 
 pub use crate::storage::founding::Founding;

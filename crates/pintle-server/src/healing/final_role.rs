@@ -70,6 +70,10 @@ impl Healer {
         if node.status().has_lost_log() {
             return Ok(());
         }
+        if node.membership().is_removed(node.member_id()) {
+            // A removed member is no learner any more, but has no vote either. It is about to stop.
+            return std::future::pending().await;
+        }
         for old_id in self.rejoin.old_ids() {
             disarm_alarms(node, old_id).await;
         }

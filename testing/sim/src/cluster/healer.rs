@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pintle_node::rejoin::{
-    Action, Answer, Answers, OtherCluster, Policy, Promotion, Quorum, Rejoin, choose_cluster,
+    Action, Answer, Answers, OtherCluster, Policy, Promotion, Quorum, Rejoin, WaitKind,
+    choose_cluster,
 };
 use pintle_node::{Bootstrap, Fatal, MemberId, RejoinOptions};
 use pintle_state::MemberChange;
@@ -63,6 +64,7 @@ pub(super) struct Healer {
     pub(super) hidden_dir: Option<(Volume, Option<u64>)>,
     /// The last reason for which the process has waited or exited.
     pub(super) reason: String,
+    pub(super) wait_kind: WaitKind,
 }
 
 /// One run of the program, in which members with several ids may start.
@@ -135,6 +137,7 @@ impl Healer {
             missing_volume: None,
             hidden_dir: None,
             reason: String::new(),
+            wait_kind: WaitKind::Other,
         }
     }
 
@@ -403,17 +406,21 @@ impl Cluster {
                 self.continue_with(host, Task::Open);
                 Ok(())
             }
-            Action::Wait(reason) => {
+            Action::StartAsAdded(_) => unreachable!("no simulated member has the state existing"),
+            Action::Wait(kind, reason) => {
+                self.healers[host].wait_kind = kind;
                 self.healers[host].reason = reason;
                 self.wait(host, Task::Ask, PAUSE);
                 self.handle_wait(host)
             }
             Action::Leave(reason) => {
+                self.healers[host].wait_kind = WaitKind::Other;
                 self.healers[host].reason = reason;
                 self.check_exit_after_removal(host, answers)?;
                 self.handle_exit_after_removal(host)
             }
             Action::Refuse(reason) => {
+                self.healers[host].wait_kind = WaitKind::Other;
                 self.healers[host].reason = reason;
                 self.handle_refusal(host, answers)
             }

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use pintle_node::rejoin::Answers;
+use pintle_node::rejoin::{Answers, WaitKind};
 use pintle_node::{Member, MemberId};
 use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
@@ -19,7 +19,6 @@ use crate::file_damage::DB;
 use crate::violation::{CheckResult, Checker, ensure};
 
 const INTERVAL: Duration = Duration::from_millis(300);
-const NO_PLACE: &str = "no place for a learner";
 
 impl Cluster {
     pub(super) fn run_operator(&mut self) -> CheckResult {
@@ -134,11 +133,12 @@ impl Cluster {
 
     /// Handles a process that waits. Once the faults have ended, the operator reads its reason.
     pub(super) fn handle_wait(&mut self, host: HostIndex) -> CheckResult {
-        if self.has_fewer_learners && self.healers[host].reason.contains("would stay a learner") {
+        let kind = self.healers[host].wait_kind;
+        if self.has_fewer_learners && kind == WaitKind::WouldStayLearner {
             self.healers[host].is_dismissed = true;
             return self.switch_off(host);
         }
-        let lacks_place = self.healers[host].reason.contains(NO_PLACE);
+        let lacks_place = kind == WaitKind::NoPlaceForLearner;
         if self.has_fewer_learners && self.is_calm && lacks_place {
             // A voter that was wiped again before its promotion has stayed a learner.
             let stays = |at: &HostIndex| {
@@ -147,11 +147,9 @@ impl Cluster {
             self.members().into_iter().find(stays).map_or(Ok(()), |at| self.dismiss(at))?;
         }
         let healer = &self.healers[host];
-        self.report
-            .cases
-            .record_if(self.is_forked && healer.reason.contains("--force-new"), Case::ForcedOut);
-        let is_in_doubt =
-            ["stays out", "keeps its files"].iter().any(|it| healer.reason.contains(it));
+        let may_be_forced_out = matches!(kind, WaitKind::StaysOut | WaitKind::MayBeForcedOut);
+        self.report.cases.record_if(self.is_forked && may_be_forced_out, Case::ForcedOut);
+        let is_in_doubt = may_be_forced_out || kind == WaitKind::KeepsFiles;
         let is_wanted = !healer.is_dismissed && !healer.is_clone && !self.is_forked;
         if self.is_calm && is_in_doubt && is_wanted { self.set_up_again(host) } else { Ok(()) }
     }
@@ -161,7 +159,7 @@ impl Cluster {
     pub(super) fn handle_waiting_spare(&mut self, host: HostIndex) -> CheckResult {
         let lacks_place = |at: HostIndex| {
             let waits = self.has_process(at) && self.hosts[at].member.is_none();
-            waits && self.healers[at].reason.contains(NO_PLACE)
+            waits && self.healers[at].wait_kind == WaitKind::NoPlaceForLearner
         };
         if self.has_fewer_learners && self.is_calm && (0..self.hosts.len()).any(lacks_place) {
             self.report.cases.record(Case::SpareInTheWay);

@@ -68,14 +68,40 @@ pub enum Action {
     Update(Member),
     /// Start the member.
     Start(Bootstrap),
+    /// Start with this id, which an operator has added, if the checks of etcd's procedure pass.
+    /// They need only peer URLs.
+    StartAsAdded(MemberId),
     /// Begin again as after a start, because the removal of this member is void.
     Restart,
     /// Ask again later, for this reason.
-    Wait(String),
+    Wait(WaitKind, String),
     /// Exit with an error, for this reason.
     Refuse(String),
     /// Exit as a removed member, with this advice.
     Leave(String),
+}
+
+impl Action {
+    fn wait(reason: String) -> Self {
+        Self::Wait(WaitKind::Other, reason)
+    }
+}
+
+/// The kinds of waits that an operator has to tell apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WaitKind {
+    /// A new member would stay a learner, which `--max-learners` does not allow safely.
+    WouldStayLearner,
+    /// All places for learners are taken.
+    NoPlaceForLearner,
+    /// The member was removed, and nobody has asked for its return.
+    StaysOut,
+    /// Its files may have writes that the cluster lacks.
+    KeepsFiles,
+    /// It keeps its files because `--force-new-cluster` may have removed it.
+    MayBeForcedOut,
+    /// Any other reason.
+    Other,
 }
 
 /// The state of the deciding member.
@@ -166,7 +192,7 @@ pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), NotRe
     own_answers.for_each(|answer| answer.list = None);
     let local = Local { may_replace: true, ..Local::default() };
     match decide(policy, &local, &answers) {
-        Step::Act(Action::Wait(reason) | Action::Refuse(reason)) => {
+        Step::Act(Action::Wait(_, reason) | Action::Refuse(reason)) => {
             Err(NotReplaceable::WouldWait(reason))
         }
         _ => Ok(()),
@@ -276,7 +302,7 @@ impl Round<'_> {
         if has_enough || !self.local.is_strict {
             return Ok(());
         }
-        Err(Action::Wait(
+        Err(Action::wait(
             "this learner needs a new id, and too few voters run to add one: start the others. If \
              it has never run on another disk, you can instead start it once with the state \
              existing, and without --join, --auto-rejoin and --rejoin-if-removed"
@@ -293,10 +319,10 @@ impl Round<'_> {
                               stop the machine that was forced, or is from an earlier cluster";
                 return Err(Action::Refuse(reason.to_owned()));
             }
-            self.check_cluster_is_newer(quorum).map_err(Action::Wait)?;
+            self.check_cluster_is_newer(quorum)?;
             return self.replace(own, quorum, &loss.reason);
         }
-        self.check_cluster_has_data(loss, quorum).map_err(Action::Wait)?;
+        self.check_cluster_has_data(loss, quorum)?;
         let mut loss = loss.clone();
         match entry {
             None => {
@@ -335,7 +361,7 @@ impl Round<'_> {
         let reason = "a member was just removed, so this one waits for --rejoin-delay in case the \
                       cluster is being made smaller. To let it join now, restart it (in \
                       Kubernetes, delete its pod)";
-        if self.local.is_delayed { Err(Action::Wait(reason.to_owned())) } else { Ok(()) }
+        if self.local.is_delayed { Err(Action::wait(reason.to_owned())) } else { Ok(()) }
     }
 
     /// Begins to replace the entry of this member.
@@ -370,7 +396,7 @@ impl Round<'_> {
             )));
         }
         self.check_addition(quorum, &entry.peer_urls)?;
-        self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)
+        self.answers.check_reached(&quorum.list, entry).map_err(Action::wait)
     }
 
     fn add(&self, quorum: &Quorum) -> Decision {
@@ -413,7 +439,7 @@ impl Round<'_> {
     fn check_role_is_certain(&self, list: &MemberList) -> Result<(), Action> {
         let silent = list.voters().find(|voter| self.answers.at(&voter.peer_urls).next().is_none());
         match silent.filter(|_| !self.policy.is_permanent_learner) {
-            Some(Member { id, name, .. }) => Err(Action::Wait(format!(
+            Some(Member { id, name, .. }) => Err(Action::wait(format!(
                 "the cluster has --max-voters voters, but {name} does not answer: start it, or \
                  give its vote to this member with `pintle member remove {id}`"
             ))),
@@ -427,10 +453,13 @@ impl Round<'_> {
         let own = self.answers.status_at(&self.policy.peer_urls);
         let lowest = self.answers.voter_statuses(list).map(|status| status.max_learners).min();
         match own.map(|own| own.max_learners).zip(lowest) {
-            Some((own, lowest)) if own < lowest => Err(Action::Wait(format!(
-                "this member would stay a learner with --max-learners={own}, but the voters have \
+            Some((own, lowest)) if own < lowest => Err(Action::Wait(
+                WaitKind::WouldStayLearner,
+                format!(
+                    "this member would stay a learner with --max-learners={own}, but the voters have \
                  {lowest}: give all members the same value"
-            ))),
+                ),
+            )),
             _ => Ok(()),
         }
     }
@@ -443,24 +472,29 @@ impl Round<'_> {
             return Ok(());
         }
         self.answers.check_learner_places(list, &self.policy.peer_urls, 2).map_err(|reason| {
-            Action::Wait(format!(
-                "this member would stay a learner, and a member that loses its data could not \
+            Action::Wait(
+                WaitKind::WouldStayLearner,
+                format!(
+                    "this member would stay a learner, and a member that loses its data could not \
                  replace itself then. Beside this one, {reason}"
-            ))
+                ),
+            )
         })
     }
 
     /// Checks that a learner with these URLs of this member can be added.
     fn check_addition(&self, quorum: &Quorum, urls: &[String]) -> Result<(), Action> {
         if self.answers.at(urls).next().is_none() {
-            return Err(Action::Wait(format!(
+            return Err(Action::wait(format!(
                 "this member does not reach itself at {}: check --initial-advertise-peer-urls",
                 urls.join(",")
             )));
         }
         check_no_obstacle(quorum)?;
         self.check_no_alarm(quorum)?;
-        self.answers.check_learner_places(&quorum.list, urls, 1).map_err(Action::Wait)
+        self.answers
+            .check_learner_places(&quorum.list, urls, 1)
+            .map_err(|reason| Action::Wait(WaitKind::NoPlaceForLearner, reason))
     }
 
     /// Checks that this member may have the id of an entry that has never served. The others must
@@ -471,7 +505,7 @@ impl Round<'_> {
             check_no_obstacle(quorum)?;
         }
         self.check_no_alarm(quorum)?;
-        self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)
+        self.answers.check_reached(&quorum.list, entry).map_err(Action::wait)
     }
 
     /// Starts with the id of an entry that has never served.
@@ -531,6 +565,13 @@ impl Round<'_> {
     }
 
     fn check_no_other_process(&self) -> Result<(), Action> {
+        // As with etcd, the URL of a sole founder may still lead to the container that it replaces.
+        let is_sole = self.policy.initial_members.as_ref().is_some_and(|all| all.len() == 1);
+        let starts_empty = self.local.marker.is_none() && !self.policy.restores_snapshot;
+        let has_others = self.answers.lists().any(|list| list.members.len() > 1);
+        if is_sole && starts_empty && !has_others && self.answers.quorum.is_err() {
+            return Ok(());
+        }
         let is_own = |answer: &&Answer| {
             answer.status.as_ref().is_some_and(|status| status.process_id == self.policy.process_id)
         };
@@ -556,7 +597,7 @@ impl Round<'_> {
             |id| quorum.list.members.iter().any(|member| member.id == id && !waits(member));
         let may_send_data = |id: &&MemberId| id.0 == 0 || may_run(**id);
         match quorum.corrupt.iter().find(may_send_data) {
-            Some(id) => Err(Action::Wait(format!(
+            Some(id) => Err(Action::wait(format!(
                 "a CORRUPT alarm names the member {id}, so this one might copy wrong data: find \
                  the right data with `pintle diagnose`, then disarm the alarm"
             ))),
@@ -567,5 +608,5 @@ impl Round<'_> {
 
 /// Checks that this member may change the members, and has room for the data.
 fn check_no_obstacle(quorum: &Quorum) -> Result<(), Action> {
-    quorum.obstacle.clone().map_or(Ok(()), |obstacle| Err(Action::Wait(obstacle)))
+    quorum.obstacle.clone().map_or(Ok(()), |obstacle| Err(Action::wait(obstacle)))
 }

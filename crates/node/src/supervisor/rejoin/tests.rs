@@ -577,7 +577,7 @@ fn a_member_that_no_other_one_reaches_forms_no_cluster() {
     (0..3).for_each(|at| case.set_status(at, |status| status.state = DataState::Empty));
     assert!(matches!(case.act_without_quorum(), Action::Start(Bootstrap::New { .. })));
     case.callers.clear();
-    let Action::Wait(reason) = case.act_without_quorum() else { panic!("it does not wait") };
+    let Action::Wait(_, reason) = case.act_without_quorum() else { panic!("it does not wait") };
     assert!(reason.contains("none has reached this one"), "{reason}");
 }
 

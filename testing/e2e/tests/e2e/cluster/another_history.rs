@@ -71,6 +71,7 @@ fn assert_stops(cluster: &mut Cluster) -> String {
         log.lines().find(|line| line.contains(r#""level":"fatal""#) && line.contains(reason));
     eprintln!("{}", line.unwrap_or_else(|| panic!("{log}")));
     assert!(!log.contains("ready to serve client requests"), "{log}");
+    assert!(log.contains("delete the files another-history"), "{log}");
     assert!(std::fs::read(&db).unwrap() == before, "the db file has changed");
     log
 }

@@ -240,3 +240,39 @@ fn the_only_voter_is_ready_with_another_peer_url() {
     cluster.restart(0).unwrap();
     wait_for_readiness(&cluster, 0, 200);
 }
+
+#[test]
+fn a_member_is_added_in_the_way_of_etcd_although_no_client_url_can_be_reached() {
+    let closed = format!("--advertise-client-urls=http://127.0.0.1:{}", pintle_e2e::free_port());
+    let mut cluster = start("published-ports", 3, &[AT_ONCE]);
+    for at in 0..2 {
+        cluster.stop(at).unwrap();
+        cluster.add_flag(at, &closed);
+        cluster.restart(at).unwrap();
+    }
+    cluster.remove(2).unwrap();
+    cluster.wait_for_exit(2).unwrap();
+    cluster.wipe(2).unwrap();
+    cluster.register_member(2, false).unwrap();
+    cluster.restart(2).unwrap();
+    assert_whole(&cluster);
+    // Its id has served now.
+    cluster.restart_empty(2).unwrap();
+    cluster.wait_for_reason(2, "must reach their --advertise-client-urls").unwrap();
+}
+
+#[test]
+fn a_learner_that_is_removed_while_it_heals_has_not_replaced_itself() {
+    let mut cluster = start("removed-learner", 3, &[AT_ONCE]);
+    cluster.restart_empty(2).unwrap();
+    wait_for_log(&cluster, 2, "published local member");
+    let own_files = cluster.member(2).data_dir().join("member/pintle");
+    let copies = ["old-1000/snap", "old-2000/snap"].map(|name| own_files.join(name));
+    copies.iter().for_each(|copy| fs::create_dir_all(copy).unwrap());
+    cluster.remove(2).unwrap();
+    cluster.wait_for_exit(2).unwrap();
+    // On a very busy machine, the promotion can come first.
+    let log = cluster.member(2).log();
+    let is_unfinished = copies[0].exists() && !log.contains("has replaced itself");
+    assert!(is_unfinished || log.contains("promoted this member"), "{log}");
+}

@@ -93,7 +93,7 @@ impl Cluster {
             ensure(is_right, Checker::Healing, || format!("{name} {problem}: {action:?}"))
         };
         match action {
-            Action::Restart | Action::Wait(_) | Action::Refuse(_) | Action::Leave(_) => {
+            Action::Restart | Action::Wait(..) | Action::Refuse(_) | Action::Leave(_) => {
                 return Ok(());
             }
             Action::Remove(id) => {
@@ -108,7 +108,7 @@ impl Cluster {
             Action::Start(Bootstrap::Join { member_id, .. }) => {
                 check(!self.ids.served.contains(member_id), "uses an id again without its data")?;
             }
-            Action::AddLearner | Action::Update(_) => {}
+            Action::AddLearner | Action::Update(_) | Action::StartAsAdded(_) => {}
         }
         let starts = matches!(action, Action::Start(_));
         check(!(starts && healer.is_clone), "is a clone, and starts with the id of its original")?;

@@ -37,13 +37,12 @@ impl Cluster {
         self.wait(host, Task::Watch, PAUSE);
         let is_in_progress = self.process(host).rejoin.is_in_progress();
         let healer = &self.healers[host];
-        if (is_in_progress || !healer.is_settled) && self.now() >= healer.flipped_until {
-            // A member runs for a moment after it has applied its removal. That is no new role.
-            let id = self.hosts[host].id;
-            let is_removed_voter = healer.is_learner == Some(false)
-                && !list.has(MemberId(id))
-                && self.committed_state.is_removed(id);
-            return self.settle(host, is_learner && !is_removed_voter);
+        // A member runs for a moment after it has applied its removal. That is no new role.
+        let id = self.hosts[host].id;
+        let is_removed = !list.has(MemberId(id)) && self.committed_state.is_removed(id);
+        let is_due = (is_in_progress || !healer.is_settled) && self.now() >= healer.flipped_until;
+        if is_due && !is_removed {
+            return self.settle(host, is_learner);
         }
         Ok(())
     }

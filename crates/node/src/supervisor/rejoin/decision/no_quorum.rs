@@ -13,6 +13,10 @@ impl Round<'_> {
             self.check_may_join(list)?;
             return Ok(self.start_as(entry, list));
         }
+        if let Some((entry, list)) = self.added_entry() {
+            self.check_may_join(list)?;
+            return Ok(Step::Act(Action::StartAsAdded(entry.id)));
+        }
         // A member that was started to come back keeps waiting for a place. So does one with
         // `--force-new-cluster`, which a start would carry out.
         if self.local.is_removal_void && !self.local.is_wanted && !self.local.is_forced {
@@ -24,13 +28,13 @@ impl Round<'_> {
             serving().try_for_each(|list| self.check_cluster_id(list))?;
         }
         let (Some(members), None) = (&self.policy.initial_members, self.local.marker) else {
-            return Err(Action::Wait(format!("{reason}{}", self.advice())));
+            return Err(Action::wait(format!("{reason}{}", self.advice())));
         };
         let obstacle = self.policy.obstacle_to_forming.clone();
         let sign = self.check_no_cluster(members, reason).err();
         let reasons: Vec<_> = obstacle.into_iter().chain(sign).collect();
         if !reasons.is_empty() {
-            return Err(Action::Wait(reasons.join("; ")));
+            return Err(Action::wait(reasons.join("; ")));
         }
         Ok(Step::Act(Action::Start(Bootstrap::New { members: members.clone() })))
     }
@@ -132,6 +136,25 @@ impl Round<'_> {
             let is_new = retired.is_none_or(|loss| loss.id != Some(entry.id.0));
             (is_from_voter && is_new && !has_served && has_its_entries).then_some((entry, list))
         })
+    }
+
+    /// Returns the own entry if an operator has added this empty member in etcd's way, so that it
+    /// need not reach the client URLs of the others.
+    ///
+    /// No list may show that the entry has started. A quorum of the other voters must have sent
+    /// their lists, and must look for the member at this very process.
+    fn added_entry(&self) -> Option<(&Member, &MemberList)> {
+        if !self.policy.keeps_added_role || self.local.marker.is_some() || self.local.has_files {
+            return None;
+        }
+        let lists = self.answers.lists().filter(|list| list.has_served());
+        let mut entries =
+            lists.filter_map(|list| Some((list.member_at(&self.policy.peer_urls)?, list)));
+        let (entry, list) = entries.next()?;
+        let is_unused = !entry.is_started() && entries.all(|(other, _)| other == entry);
+        let is_awaited =
+            self.answers.show_quorum_of(list) && self.answers.check_reached(list, entry).is_ok();
+        (is_unused && is_awaited).then_some((entry, list))
     }
 
     /// Returns the reason why an initial member keeps this one from forming the cluster.

@@ -10,7 +10,7 @@
 
 use pintle_state::{Member, MemberId};
 
-use super::{Action, Round};
+use super::{Action, Round, WaitKind};
 use crate::storage::founding::Founding;
 use crate::supervisor::rejoin::answers::{MemberList, Quorum};
 use crate::supervisor::rejoin::marker::{Loss, Marker, Stage};
@@ -94,7 +94,7 @@ impl Round<'_> {
         );
         Err(match (self.local.may_return, self.local.is_removed) {
             // A supervisor would start it again, which this option takes as a wish for its return.
-            (true, _) => Action::Wait(reason),
+            (true, _) => Action::Wait(WaitKind::StaysOut, reason),
             (false, true) => Action::Leave(reason),
             (false, false) => Action::Refuse(reason),
         })
@@ -115,7 +115,7 @@ impl Round<'_> {
         if names_nobody || list.members.iter().any(is_named) {
             return Ok(());
         }
-        Err(Action::Wait(
+        Err(Action::wait(
             "the files of this member are from a cluster that its options do not name. If they are \
              a copy, see `pintle recover`. Otherwise set --join to a peer URL of that cluster"
                 .to_owned(),
@@ -123,10 +123,13 @@ impl Round<'_> {
     }
 
     /// Checks that a db file that can still be read does not contradict the cluster.
-    pub(super) fn check_cluster_is_newer(&self, quorum: &Quorum) -> Result<(), String> {
+    pub(super) fn check_cluster_is_newer(&self, quorum: &Quorum) -> Result<(), Action> {
         match self.local.old_data {
             Some(old) if old.has_another_history || old.revision > quorum.revision => {
-                Err(keeps_files("the cluster has an older revision or another history"))
+                Err(keeps_files(
+                    WaitKind::KeepsFiles,
+                    "the cluster has an older revision or another history",
+                ))
             }
             _ => Ok(()),
         }
@@ -137,11 +140,11 @@ impl Round<'_> {
         &self,
         loss: &Loss,
         quorum: &Quorum,
-    ) -> Result<(), String> {
+    ) -> Result<(), Action> {
         let mut of_voters =
             quorum.list.voters().flat_map(|voter| self.answers.at(&voter.peer_urls));
         if loss.id.is_some() && !of_voters.any(|answer| answer.knows_removal) {
-            return Err(keeps_files("no voter knows of its removal"));
+            return Err(keeps_files(WaitKind::KeepsFiles, "no voter knows of its removal"));
         }
         self.check_cluster_is_newer(quorum)?;
         let Some(old) = self.local.old_data else { return Ok(()) };
@@ -156,15 +159,19 @@ impl Round<'_> {
         };
         match is_proven {
             true => Ok(()),
-            false => Err(keeps_files("it may have been removed by --force-new-cluster")),
+            false => Err(keeps_files(
+                WaitKind::MayBeForcedOut,
+                "it may have been removed by --force-new-cluster",
+            )),
         }
     }
 }
 
-fn keeps_files(cause: &str) -> String {
-    format!(
+fn keeps_files(kind: WaitKind, cause: &str) -> Action {
+    let reason = format!(
         "this member keeps its files, which may have writes that the cluster lacks: {cause}. To \
          keep these writes, see `pintle recover`. To give them up, move its data directory and \
          any --wal-dir away and start it with --join, or in Kubernetes delete its claim and its pod"
-    )
+    );
+    Action::Wait(kind, reason)
 }

@@ -359,3 +359,33 @@ fn a_learner_confirms_only_a_removal_that_it_has_seen_committed_and_is_then_aske
         assert_eq!(rejoin.known_urls().any(|known| known == url(4)), has_seen);
     }
 }
+
+#[test]
+fn an_added_member_needs_no_client_urls_if_a_quorum_awaits_it_and_it_has_never_started() {
+    let starts_after = |change: fn(&mut Case)| {
+        let mut case = Case::new();
+        (case.policy.keeps_added_role, case.policy.initial_members) = (true, None);
+        let (mut list, id) = (case.list.clone(), case.list.members[0].id);
+        list.members[0] = Member { id, peer_urls: vec![url(1)], ..Member::default() };
+        case.at_urls[1..].iter_mut().for_each(|answer| answer.list = Some(list.clone()));
+        change(&mut case);
+        case.act_without_quorum() == Action::StartAsAdded(id)
+    };
+    assert!(starts_after(|_| {}));
+    assert!(!starts_after(|case| case.policy.keeps_added_role = false));
+    assert!(!starts_after(|case| case.at_urls[2].list = Some(case.list.clone())));
+    assert!(!starts_after(|case| case.at_urls[2].list = None));
+    assert!(!starts_after(|case| case.callers.truncate(1)));
+    assert!(!starts_after(|case| drop(case.damaged())));
+}
+
+#[test]
+fn a_sole_founder_starts_although_its_url_leads_to_another_sole_member() {
+    for (members, kind) in [(1, "Start"), (3, "Refuse")] {
+        let mut case = Case::new();
+        case.policy.initial_members = Some(case.list.members[..1].to_vec());
+        case.list.members.truncate(members);
+        case.at_urls = vec![Answer::new(url(1), None, Some(case.list.clone()))];
+        assert_says(&case.act_without_quorum(), kind, "");
+    }
+}
