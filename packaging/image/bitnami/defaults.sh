@@ -59,12 +59,17 @@ the variable to use the second, or move $data_dir/member away to use the first"
 
 # Returns whether a path is in a volume: on another file system than the image, or a directory that
 # the image does not have.
-is_in_volume() (
-  path=$1
-  case $path in
+is_in_volume() {
+  case $1 in
     "$data_dir" | /data | /etcd | /etcd-data | /tmp | /var/etcd | /var/lib/etcd) ;;
-    *) [ ! -d "$path" ] || return 0 ;;
+    *) [ ! -d "$1" ] || return 0 ;;
   esac
+  is_outside_of_image "$1"
+}
+
+# Returns whether a path, which need not exist yet, is on another file system than the image.
+is_outside_of_image() (
+  path=$1
   while [ ! -d "$path" ]; do path=$(dirname "$path"); done
-  [ "$(stat -c %d "$path")" != "$(stat -c %d /)" ]
+  [ "$(stat -L -c %d "$path")" != "$(stat -c %d /)" ]
 )

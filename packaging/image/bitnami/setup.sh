@@ -12,6 +12,7 @@ setup() {
   if [ ! -f "$config_file" ]; then
     check_listed
     choose_snapshot
+    ! has_others || choose_healing
     set_cluster_options "$snapshot"
     if is_yes "${ETCD_ON_K8S:-}"; then set_pod_options; fi
     # Each new container is meant to vote. With 0, so would be a learner that replaces itself.
@@ -25,6 +26,20 @@ setup() {
     check_snapshot_in_config_file
   fi
   enable_auth "$@"
+}
+
+# Turns healing on if the data is on a volume. After a wrong mount path, each container would
+# otherwise heal into its own file system, and the data would end with the containers.
+choose_healing() {
+  case " $flags" in *-auto-rejoin*) return 0 ;; esac
+  [ -z "${ETCD_AUTO_REJOIN:-}" ] || return 0
+  for directory in "$ETCD_DATA_DIR" "$(wal_dir)"; do
+    ! is_outside_of_image "$directory" || continue
+    log WARN "$directory is not on a volume, so this member does not replace itself after a loss \
+of its data. Check the path of the mount. ETCD_AUTO_REJOIN=true brings healing back"
+    return 0
+  done
+  export ETCD_AUTO_REJOIN=true
 }
 
 # Refuses an empty member that its own list lacks, as etcd does. It may be a drill that has kept the

@@ -2,7 +2,8 @@
 # Enables authentication at the first start. Needs member.sh.
 
 # Creates the user root and enables authentication, at the first start. Unless the others have done
-# this, the server runs meanwhile, but listens on the loopback interface only.
+# this, the server runs meanwhile, but listens on the loopback interface only. Sets
+# `is_password_rejected` if root has another password.
 enable_auth() {
   if [ -z "$root_password" ] || [ -e "$ETCD_DATA_DIR/member/auth-enabled" ]; then return 0; fi
   url='' is_learner=''
@@ -58,6 +59,7 @@ auth_is_set_up() {
       ;;
     *'invalid user ID or password'* | *'no password user'*)
       if complete_password "$1"; then return 0; fi
+      is_password_rejected=yes
       log WARN "the given password is not that of the user root. It is only used at the first \
 start; \`etcdctl user passwd root\` changes the password"
       return 0

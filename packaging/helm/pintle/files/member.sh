@@ -120,16 +120,21 @@ is_forced() {
   case ${ETCD_FORCE_NEW_CLUSTER:-} in 1 | [Tt]*) ;; *) return 1 ;; esac
 }
 
-# Lets the member join its cluster and replace itself, and form a cluster unless its state is
-# `existing`. The arguments are the snapshot and the backup for a new cluster; each may be empty.
+uses_discovery() {
+  case " $flags" in *' -discovery'* | *' --discovery'*) return 0 ;; esac
+  [ -n "${ETCD_DISCOVERY:-}${ETCD_DISCOVERY_SRV:-}${ETCD_DISCOVERY_ENDPOINTS:-}" ]
+}
+
+# Lets the member join its cluster, and form a cluster unless its state is `existing`. The arguments
+# are the snapshot and the backup for a new cluster; each may be empty.
 set_cluster_options() {
-  ! has_others || set_option auto-rejoin true
   if [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ]; then
     is_forced || set_option join "$(well_formed_urls "$(peer_urls_of_others)")"
   elif ! has_data && [ -z "${ETCD_JOIN:-}" ]; then
     # Not with data: in an upgrade, this script reaches pods whose older server refuses `auto`.
     # Nor if the list lacks this member: a drill with production's list would join production.
-    if has_others && is_initial_member; then
+    # With `auto`, even a sole founder forms no cluster while later members call it.
+    if is_initial_member && { has_others || ! uses_discovery; }; then
       unset ETCD_INITIAL_CLUSTER_STATE
       set_option initial-cluster-state auto
     fi

@@ -97,8 +97,6 @@ prepare_sole_member() {
   ! has_others || return 0
   # New ids tell this cluster, and its snapshots, from an earlier one in the same pod.
   ETCD_INITIAL_CLUSTER_TOKEN=$ETCD_INITIAL_CLUSTER_TOKEN-$(date +%s)-$$
-  # The server then forms no cluster while any other pod calls it.
-  [ "$ETCD_INITIAL_CLUSTER_STATE" != new ] || ETCD_INITIAL_CLUSTER_STATE=auto
 }
 
 # Gives the server the credentials of etcdctl, with which it changes the members.
@@ -129,6 +127,7 @@ start() {
   wait_while_unwanted
   has_data || prepare_sole_member
   set_pod_options
+  ! has_others || set_option auto-rejoin true
   # Each pod is meant to vote, however its join was interrupted.
   ! has_others || set_option auto-promote true
   set_option max-voters 0
@@ -143,6 +142,11 @@ start() {
   ! has_others || set_credentials
   # The voters do that. A learner must also start while it cannot ask them.
   [ -n "${IS_LEARNER:-}" ] || enable_auth "$@"
+  # The jobs could not log in, and a pod that loses its volume could not join again.
+  if [ -n "${RESTORES_WITH_GENERATED_PASSWORD:-}" ] && [ -n "${is_password_rejected:-}" ]; then
+    fail "the restored data has its own password of root, and rejects the generated one: upgrade \
+the release with the old password in auth.rbac.rootPassword or auth.rbac.existingSecret"
+  fi
   exec_etcd "$@"
 }
 

@@ -50,13 +50,6 @@
 {{- $errors = append $errors "startFromSnapshot.enabled requires startFromSnapshot.existingClaim or disasterRecovery.enabled" -}}
 {{- end -}}
 {{- end -}}
-{{- $restores := or .Values.startFromSnapshot.enabled (include "pintle.backup" . | fromYaml).initialUrl -}}
-{{- with .Values.auth.rbac -}}
-{{- $isGenerated := and .create (not .rootPassword) (not .existingSecret) -}}
-{{- if and $restores $isGenerated $.Release.IsInstall (not (lookup "v1" "Secret" (include "pintle.namespace" $) (include "pintle.passwordSecret" $))) -}}
-{{- $errors = append $errors "a snapshot or backup brings its own password of root, so a generated one would not work: set auth.rbac.rootPassword or auth.rbac.existingSecret to the old password, or to a new one if authentication was off" -}}
-{{- end -}}
-{{- end -}}
 {{- range $name := list "podMonitor" "serviceMonitor" "prometheusRule" "dashboard" -}}
 {{- if and (index $.Values.metrics $name | default dict).enabled (not $.Values.metrics.enabled) -}}
 {{- $errors = append $errors (printf "metrics.%s.enabled requires metrics.enabled" $name) -}}

@@ -68,3 +68,18 @@ other content, which must not replace the one in use.
 immutable: true
 {{- end -}}
 {{- end -}}
+
+{{/*
+Not empty if the pods must check a generated password against restored data. That ends with the first
+upgrade that finds a ready pod, because an upgrade must not stop a cluster that is in use.
+*/}}
+{{- define "pintle.restoresWithGeneratedPassword" -}}
+{{- include "pintle.readExisting" . -}}
+{{- $restores := or .Values.startFromSnapshot.enabled (include "pintle.backup" . | fromYaml).initialUrl -}}
+{{- if and $restores (not (or .Values.auth.rbac.rootPassword .Values.auth.rbac.existingSecret)) -}}
+{{- $scripts := lookup "v1" "ConfigMap" (include "pintle.namespace" .) (printf "%s-scripts" (include "pintle.fullname" .)) -}}
+{{- $wasSet := contains "RESTORES_WITH_GENERATED_PASSWORD" (dig "data" "cluster.env" "" $scripts) -}}
+{{- $isReady := dig "status" "readyReplicas" 0 .existing.statefulSet -}}
+{{- if or .Release.IsInstall (and $wasSet (not $isReady)) }}yes{{ end -}}
+{{- end -}}
+{{- end -}}

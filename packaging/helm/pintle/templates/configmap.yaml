@@ -9,6 +9,9 @@ data:
     NEXT_POD_URL='{{ include "pintle.url"
       (dict "context" . "kind" "client" "pod" (printf "%s-1" (include "pintle.fullname" .))) }}'
     {{- end }}
+    {{- if include "pintle.restoresWithGeneratedPassword" . }}
+    RESTORES_WITH_GENERATED_PASSWORD=yes
+    {{- end }}
     {{- range $name, $value := include "pintle.clientEnv" . | fromYaml }}
     {{ $name }}='{{ $value }}'
     {{- end }}

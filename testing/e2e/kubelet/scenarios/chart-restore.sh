@@ -28,9 +28,15 @@ step 'restore a snapshot'
 stop_writer
 file=$(manual install/helm snapshot-now | grep -o 'db-[0-9_-]*' | tail -n 1)
 helm uninstall etcd
-fails_with 'its own password' manual install/helm restore '/existingSecret/d'
-manual install/helm restore "s/db-2026.*/$file/"
+manual install/helm restore "/existingSecret/d; s/db-2026.*/$file/"
 release=restored-etcd
+eventually has_logged "$release-0" 'rejects the generated one'
+helm upgrade restored packaging/helm/pintle --reuse-values
+prints '*RESTORES_WITH_GENERATED_PASSWORD=yes*' kubectl get configmap "$release-scripts" -o yaml
+
+step 'the restored release gets the old password'
+helm upgrade restored packaging/helm/pintle --reuse-values --set auth.rbac.existingSecret=etcd
+kubectl delete pod -l app.kubernetes.io/instance=restored --wait=false
 wait_for_voters 3
 start_release_writer http
 

@@ -143,7 +143,6 @@ fn contradictory_values_are_named() {
         ("podManagementPolicy=OrderedReady", "podManagementPolicy is OrderedReady"),
         ("startFromSnapshot.enabled=true,backup.initialUrl=s3://b", "set only one"),
         ("startFromSnapshot.enabled=true", "requires startFromSnapshot.snapshotFilename"),
-        ("backup.initialUrl=s3://b", "brings its own password of root"),
         ("metrics.podMonitor.enabled=true", "metrics.podMonitor.enabled requires metrics.enabled"),
         ("configuration=name: m0", "configuration: the chart sets name itself"),
         ("configuration=nothing", "configuration is not a YAML map"),
@@ -381,6 +380,34 @@ fn snapshots_are_saved_deleted_and_restored() {
     pods.start(0);
     pods.wait_for_members(1);
     assert_eq!(pods.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn a_restore_needs_the_old_password_only_if_its_data_has_one() {
+    const VALUES: &str = "--set=replicaCount=1,disasterRecovery.enabled=true";
+    const RESTORE: &str =
+        "--set=startFromSnapshot.enabled=true,startFromSnapshot.snapshotFilename=db";
+    let restore = |source: &Pods| {
+        assert_eq!(source.run_job("etcd-snapshotter").code, 0);
+        let files = std::fs::read_dir(source.volume("etcd-snapshotter")).unwrap();
+        let mut files = files.map(Result::unwrap);
+        let saved = files.find(|it| it.file_name().to_string_lossy().starts_with("db-")).unwrap();
+        let mut pods = Pods::install("helm-restored", &[VALUES, RESTORE, QUICK]);
+        std::fs::copy(saved.path(), pods.volume("etcd-snapshotter").join("db")).unwrap();
+        pods.start(0);
+        pods
+    };
+    let mut open = Pods::install("helm-open", &[VALUES, "--set=auth.rbac.create=false"]);
+    open.start(0);
+    open.wait_for_members(1);
+    assert_eq!(open.ctl(&["put", "color", "blue"]).code, 0);
+    let protected = restore(&open);
+    protected.wait_for_readiness(0, true);
+    assert_eq!(protected.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
+    let mut rejecting = restore(&protected);
+    rejecting.wait_for_log(0, "rejects the generated one");
+    rejecting.wait_for_end(0);
 }
 
 #[test]

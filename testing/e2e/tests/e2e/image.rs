@@ -318,10 +318,17 @@ fn a_member_that_has_lost_its_volume_joins_again() {
 
     members.pop().unwrap().interrupt().unwrap();
     std::fs::remove_dir_all(image.volume("m2")).unwrap();
+    // So far, the data is on the file system of the image, as after a wrong mount path.
+    let refused = start(2).wait(TIMEOUT).unwrap();
+    for words in ["ETCD_AUTO_REJOIN=true", "has already been bootstrapped"] {
+        assert!(refused.code == 1 && refused.stderr.contains(words), "{refused:?}");
+    }
+    shell("mount -t tmpfs volume \"$1\"", &[&image.volume("m2")]);
     let member = start(2);
     image.wait_until_healthy(&member, &volume, &at("127.0.0.3:2379"));
     let get = ["etcdctl", "get", "color", "--consistency=s", "--print-value-only"];
     assert_eq!(image.run(&volume, &at("127.0.0.3:2379"), &get).stdout, "blue\n");
+    shell("umount --lazy \"$1\"", &[&image.volume("m2")]);
 }
 
 #[test]
@@ -366,9 +373,15 @@ fn a_learner_with_a_password_may_start_before_the_voters() {
     assert!(!has_checked("m1"));
     let learner = start(1);
     wait_for(&|| learner.stderr().contains("to enable authentication"), &learner);
-    let _voter = start(0);
+    let voter = start(0);
     // The server that the script starts for a moment logs only warnings.
     wait_for(&|| learner.stderr().contains("ready to serve"), &learner);
+
+    // The founder still lists only itself, but the calls of the learner show that a cluster exists.
+    voter.interrupt().unwrap();
+    std::fs::remove_dir_all(image.volume("m0")).unwrap();
+    let founder = start(0);
+    wait_for(&|| founder.stderr().contains("so a cluster exists"), &founder);
 }
 
 #[test]
