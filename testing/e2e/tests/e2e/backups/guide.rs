@@ -84,5 +84,17 @@ fn the_commands_of_the_page_work() {
     std::fs::rename(backup.dir.join("new.etcd"), member.data_dir()).unwrap();
     member.restart(&Server::pintle()).unwrap();
     assert_eq!(read_keys(&member).1, undeleted);
+    member.stop().unwrap();
+    add_second_target(&guide, &backup, &key_file);
     guide.assert_complete();
+}
+
+fn add_second_target(guide: &Guide, backup: &Backup, key_file: &str) {
+    let new = Backup::in_directory();
+    let member = backup.start_member(&[key_file, &format!("{},{}", backup.flag(), new.url)]);
+    let line = format!("the backup {} has revision", new.url);
+    let has_base = || backup.ctl(&member, &["diagnose"]).stdout.contains(&line).then_some(());
+    pintle_e2e::wait_until(crate::timing::TIMEOUT, has_base).expect("the new target gets a base");
+    let verify = format!("NEW_URL={}\n{}", new.url, guide.block("verify-new"));
+    assert!(run(backup, ("", 0), &verify).contains("restored 1 bases"));
 }
