@@ -96,6 +96,8 @@ cases! {
     SpareInTheWay,
     /// The volume of a founder returns after it has healed in a cluster that was formed again.
     VolumeReturnsToEmptyCluster,
+    /// A member has applied its own removal before the last step of its start.
+    RemovalBeforeFinalRole,
 }
 
 /// The number of times that each case has occurred.

@@ -7,6 +7,7 @@ use pintle_node::MemberId;
 use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use super::backups::Backups;
+use super::cases::Case;
 use super::{Cluster, ClusterPlan, Healing, Scenario};
 use crate::violation::{CheckResult, Checker, Violation, ensure};
 
@@ -66,10 +67,11 @@ fn remove_voter_during_start(seed: u64) -> CheckResult {
     // This makes its process repeat the last step of a start.
     cluster.healers[host].is_settled = false;
     cluster.wait_until("the removed voter has checked its role", |it| {
-        runs_after_removal(it) && it.healers[host].is_settled
+        it.report.cases.of(Case::RemovalBeforeFinalRole) > 0
     })?;
-    ensure(cluster.healers[host].is_learner == Some(false), Checker::Healing, || {
-        "the removed voter counts as a learner".to_owned()
+    let healer = &cluster.healers[host];
+    ensure(!healer.is_settled && healer.is_learner == Some(false), Checker::Healing, || {
+        "the removed voter has taken a role".to_owned()
     })
 }
 

@@ -41,6 +41,7 @@ impl Cluster {
         let id = self.hosts[host].id;
         let is_removed = !list.has(MemberId(id)) && self.committed_state.is_removed(id);
         let is_due = (is_in_progress || !healer.is_settled) && self.now() >= healer.flipped_until;
+        self.report.cases.record_if(is_due && is_removed, Case::RemovalBeforeFinalRole);
         if is_due && !is_removed {
             return self.settle(host, is_learner);
         }
