@@ -84,8 +84,9 @@ pub enum Error {
     Ambiguous { point: Point, runs: Vec<String> },
     /// The target has no owner.
     #[error(
-        "several clusters have used this backup: {CLAIM_ADVICE}. Until then, choose one:{}",
-        String::from_iter(.0.iter().map(|candidate| format!("\n  --run {candidate}")))
+        "several clusters have used this backup: {CLAIM_ADVICE}. Until then, choose one with \
+         --run:{}",
+        String::from_iter(.0.iter().map(|candidate| format!("\n  {candidate}")))
     )]
     Disputed(Vec<Candidate>),
     /// The owner has found the target emptied, and has not claimed it since.

@@ -77,7 +77,7 @@ pub fn has_later_run(store: &Store, run: RunId) -> Result<bool, Error> {
 
 /// Returns a text that is sorted just after all objects in a directory. A listing must not start at
 /// the name of a directory, because stores disagree on whether that skips its objects.
-pub(crate) fn after_directory(directory: &str) -> String {
+fn after_directory(directory: &str) -> String {
     // This character follows the slash.
     format!("{directory}0")
 }

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use crate::facts::Fact;
-use crate::listing::after_directory;
 use crate::segment::MergedSegment;
 use crate::{Error, Keys, RunId, Target, Visitor, object};
 
@@ -124,7 +123,7 @@ impl Store {
     /// backup has. Returns the results of writing, listing, reading and deleting it.
     pub fn try_all_calls(&self, random: u64) -> [io::Result<()>; 4] {
         let (target, directory) = (&self.target, format!("check/{random:016x}"));
-        let name = format!("{directory}/1/object");
+        let name = format!("{directory}/object");
         let content = self.seal(name.clone(), b"").bytes;
         let written = target.put(&name, content.clone());
         let expect = |is_right: bool, problem: &str| match is_right || written.is_err() {
@@ -135,7 +134,7 @@ impl Store {
             expect(list_names(&**target, &directory, start)?.contains(&name), problem)
         };
         let listed = list("", "the new object is not listed").and_then(|()| {
-            let start = after_directory(&format!("{directory}/0"));
+            let start = format!("{directory}/0");
             list(&start, "a listing with start-after lacks the new object")
         });
         let read = match target.get(&name) {

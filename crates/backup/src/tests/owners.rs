@@ -494,7 +494,7 @@ fn each_point_is_restored_by_the_run_that_is_shown_for_it() {
     assert!(routes.ranges().unwrap().len() < rows.len(), "a range has several runs");
     for (run, Range { start, end, .. }) in rows {
         for at in [start, end] {
-            assert_eq!(routes.plan(Point::Time(at.time), Some(run)).unwrap().end, at);
+            assert_eq!(routes.plan(Point::Time(at.time), Some(run)).unwrap().end.time, at.time);
         }
     }
     for point in (3..=30).map(Point::Revision) {

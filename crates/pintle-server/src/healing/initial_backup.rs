@@ -256,7 +256,9 @@ fn describe(error: pintle_backup::Error) -> String {
         pintle_backup::Error::Disputed(_)
         | pintle_backup::Error::Emptied
         | pintle_backup::Error::NewerData { .. } => {
-            format!("`pintle backup restore` has to do it: {error}").replace("\n ", "")
+            format!("`pintle backup restore` has to do it: {error}")
+                .replace(":\n ", ":")
+                .replace("\n ", ";")
         }
         _ => error.to_string(),
     }

@@ -100,7 +100,9 @@ fn ask_for_choice(
         BackupError::Disputed(_) | BackupError::Ambiguous { .. } => {
             "several clusters have used this backup".to_owned()
         }
-        BackupError::NotRestorable { has_other_runs: true, .. } => error.to_string(),
+        BackupError::NotRestorable { has_other_runs: true, .. } => {
+            format!("{error}. These clusters may have it")
+        }
         _ => return None,
     };
     let catalog = Catalog::read(store).ok()?;
@@ -113,7 +115,7 @@ fn ask_for_choice(
         };
         format!("\n  {cluster}: {restore_command} --run={}{point}", cluster.run)
     });
-    let text = format!("{problem}. Choose the data that you need:{}", String::from_iter(lines));
+    let text = format!("{problem}; choose one with --run:{}", String::from_iter(lines));
     (!choices.is_empty()).then_some(Error::BadBackup(text))
 }
 
