@@ -1,6 +1,7 @@
 //! Gives the [supervisor](crate::supervisor) the observations that need no raft loop, and carries
 //! out the actions that follow from them.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{MutexGuard, PoisonError};
 
@@ -62,7 +63,11 @@ impl Context {
         let (status, transport) = (&self.member_status, self.peers.get());
         let ids = views.members.list().into_iter().map(|member| member.id.0);
         let supervisor = self.supervisor();
-        let backup_histories = supervisor.backup_histories();
+        // Without a leader, this member may have other data than the one that asks.
+        let backup_histories = match status.leader.read() {
+            0 => BTreeMap::new(),
+            _ => supervisor.backup_histories(),
+        };
         let (backups, restorable_indexes) =
             (supervisor.backup_roles(), supervisor.restorable_indexes());
         drop(supervisor);

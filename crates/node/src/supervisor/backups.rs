@@ -265,9 +265,8 @@ impl BackupTarget {
         let oldest = self.waiting.front().filter(|_| seen.has_leader);
         let waited = oldest.map_or(Duration::ZERO, |(_, since)| now - *since);
         let overdue = waited.saturating_sub(self.log_interval);
-        // A member that has no leader may be from another history.
-        let able = others.iter().filter(|other| self.is_shared && other.role != BackupRole::Unable);
-        let reported_history = able.filter_map(|other| other.history).max();
+        let reported_history =
+            others.iter().filter(|_| self.is_shared).filter_map(|other| other.history).max();
         self.health = BackupHealth { restorable_index, overdue, reported_history };
         if self.progress_at.is_none() || self.waiting.is_empty() || self.uploads_since.is_none() {
             self.progress_at = Some(now);
@@ -361,7 +360,6 @@ mod tests {
                             restorable_indexes: ["place", "own"]
                                 .map(|place| (place.to_owned(), self.reported_index))
                                 .into(),
-                            backup_histories: [("place".to_owned(), id)].into(),
                             ..PeerReport::default()
                         });
                     self.supervisor.note_report(now, id, report);
@@ -464,15 +462,6 @@ mod tests {
         }
         assert_eq!(case.supervisor.restorable_indexes(), [("place".to_owned(), 5)].into());
         assert_eq!(case.supervisor.backup_health(own).restorable_index, None);
-    }
-
-    #[test]
-    fn a_member_that_may_have_no_leader_passes_on_no_history() {
-        let mut case = Case::new();
-        for (role, expected) in [(Unable, 1), (Standby, 3)] {
-            case.run(1, &[(1, Shipping(1)), (3, role)]);
-            assert_eq!(case.supervisor.backup_health(case.target).reported_history, Some(expected));
-        }
     }
 
     #[test]

@@ -101,7 +101,7 @@ fn ask_for_choice(
             "several clusters have used this backup".to_owned()
         }
         BackupError::NotRestorable { has_other_runs: true, .. } => {
-            format!("{error}. These clusters may have it")
+            format!("{point} is not certain to be in the data of the backup's owner")
         }
         _ => return None,
     };

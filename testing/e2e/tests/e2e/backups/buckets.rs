@@ -326,6 +326,44 @@ fn another_member_continues_if_uploads_fail() {
 
 #[test]
 #[ignore = "needs MinIO and network namespaces"]
+fn a_volume_that_returns_keeps_the_number_of_its_history() {
+    let Some(store) = Store::minio("a_volume_that_returns_keeps_the_number_of_its_history") else {
+        return;
+    };
+    let backup = backup(s3_url(store.port), SECRET);
+    let flags = [&backup.flag(), QUICK_UPLOADS];
+    let mut cluster = Cluster::start("numbers", &[&backup.pintle; 2], &flags).unwrap();
+    let has_number = |cluster: &Cluster, at: usize, number: u64| {
+        let files = fs::read_dir(cluster.member(at).data_dir().join("member/pintle/backups"));
+        let files = files.into_iter().flatten().flatten().map(|file| file.path());
+        let mut texts =
+            files.filter(|path| path.extension().is_none()).flat_map(fs::read_to_string);
+        texts.any(|text| text.contains(&format!(".{number} ")))
+    };
+    let stop_at_number = |cluster: &mut Cluster, number| {
+        let both_have_it = || (0..2).all(|at| has_number(cluster, at, number)).then_some(());
+        pintle_e2e::wait_until(TIMEOUT, both_have_it).expect("the uploader passes its number on");
+        (0..2).for_each(|at| _ = cluster.stop(at).unwrap());
+    };
+    (0..5).for_each(|_| _ = write_keys(cluster.member(0), "a"));
+    stop_at_number(&mut cluster, 0);
+    cluster.save_data(0).unwrap();
+    (0..2).for_each(|at| cluster.restart_empty(at).unwrap());
+    stop_at_number(&mut cluster, 1);
+
+    cluster.roll_back(0).unwrap();
+    for at in [1, 0] {
+        cluster.add_flag(at, "--election-timeout=50000");
+        cluster.add_flag(at, "--initial-election-tick-advance=false");
+        cluster.restart_without_waiting(at).unwrap();
+    }
+    // The members ask each other for their reports once a second.
+    let changed = || (!has_number(&cluster, 0, 0)).then_some(());
+    assert_eq!(pintle_e2e::wait_until(std::time::Duration::from_secs(4), changed), None);
+}
+
+#[test]
+#[ignore = "needs MinIO and network namespaces"]
 fn members_that_lack_the_key_of_the_uploader_say_so() {
     let Some(store) = Store::minio("members_that_lack_the_key_of_the_uploader_say_so") else {
         return;
