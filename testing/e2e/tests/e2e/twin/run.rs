@@ -87,7 +87,7 @@ fn run(
     };
     let mut clients = run.start_clients();
     // A member that has crashed is a result, not a problem of the test.
-    if !(0..3).any(|at| run.cluster.has_ended(at)) {
+    if schedule.starts_as_etcd || !(0..3).any(|at| run.cluster.has_ended(at)) {
         clients = clients.context(NotStarted);
     }
     let outcome = clients.and_then(|clients| {
