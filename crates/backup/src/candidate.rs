@@ -107,7 +107,7 @@ impl Catalog {
 
 impl Routes<'_> {
     /// Returns a run for each cluster that has a point, the oldest first. In a dispute, the other
-    /// clusters come with their newest state: the right one may have ended before that point.
+    /// clusters are listed too. One that has ended before the point comes with its newest state.
     pub fn choices(&self, point: Point) -> Result<Vec<(Candidate, Point)>, Error> {
         let mut ranges = self.ranges_by_run()?;
         ranges.retain(|(_, it)| match point {
@@ -127,7 +127,14 @@ impl Routes<'_> {
         }
         if let Ownership::Disputed(mut others) = self.owner()? {
             others.retain(|other| !histories.contains(&self.run(other.run).history));
-            choices.extend(others.into_iter().map(|other| (other, Point::Newest)));
+            for other in others {
+                let has_ended_before = match point {
+                    Point::Newest => true,
+                    Point::Revision(revision) => other.end.revision < revision,
+                    Point::Time(time) => other.end.time < time,
+                };
+                choices.push((other, if has_ended_before { Point::Newest } else { point }));
+            }
         }
         choices.sort_by_key(|(choice, _)| choice.start);
         Ok(choices)

@@ -21,7 +21,9 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use pintle_config::{ClusterState, MemberConfig};
-use pintle_node::rejoin::{Action, Answers, DataState, MemberList, Policy, Rejoin, WaitKind};
+use pintle_node::rejoin::{
+    Action, Answer, Answers, DataState, MemberList, Policy, Rejoin, WaitKind,
+};
 use pintle_node::{Bootstrap, Environment, Fatal, MemberId, Node};
 use pintle_peer::Dialer;
 use tokio::time::{Instant, sleep};
@@ -385,6 +387,10 @@ fn log_start(bootstrap: &Bootstrap, answers: &Answers) {
     match bootstrap {
         Bootstrap::New { .. } => {
             tracing::info!("forming a new cluster, because all initial members are empty");
+            let serves = |it: &&Answer| it.list.as_ref().is_some_and(MemberList::has_served);
+            if let Some(Answer { url, .. }) = answers.at_urls.iter().find(serves) {
+                tracing::warn!(url, "another cluster answers at a peer URL of the new one");
+            }
         }
         Bootstrap::Join { cluster_id, member_id, .. } => tracing::info!(
             "cluster-id" = format!("{cluster_id:x}"),

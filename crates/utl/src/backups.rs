@@ -101,7 +101,10 @@ fn describe_dispute(routes: &Routes<'_>, restore_command: &str) -> Result<Vec<Fi
 fn describe_cluster(subject: &str, cluster: &Candidate, restore_command: &str) -> Finding {
     Finding::warning(
         format!("{subject} has the run {cluster}"),
-        format!("if you need its newest state, run `{restore_command} --run={}`", cluster.run),
+        format!(
+            "to restore the end of that run into a new place, use `{restore_command} --run={}`",
+            cluster.run
+        ),
     )
 }
 

@@ -474,6 +474,10 @@ fn a_time_after_a_wipe_does_not_hide_the_lost_cluster() {
     let choices = Vec::from_iter(choices.iter().map(|(it, point)| (it.end.revision, *point)));
     assert_eq!(choices, [(11, Point::Newest), (4, time)]);
     assert_eq!(catalog.describe_higher(catalog.runs[1].history, time).len(), 1);
+    // No choice leads to a later state than the user has asked for.
+    let early = Point::Time(UnixMillis::new(HOUR));
+    let choices = Routes::find(&place.store, &catalog).unwrap().choices(early).unwrap();
+    assert_eq!(Vec::from_iter(choices.iter().map(|(_, point)| *point)), [early; 2]);
 }
 
 #[test]

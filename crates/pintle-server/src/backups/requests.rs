@@ -79,7 +79,10 @@ pub(super) fn run(targets: &[Arc<Target>], queue: &Receiver<Request>, runtime: &
                         add_claim(&mut claimed, target.url.to_string(), set_aside);
                         Ok(())
                     });
-                    let _ = reply.send(result.map(|_| claimed));
+                    let _ = reply.send(match result {
+                        Ok(_) => Ok(claimed),
+                        Err(problem) => Err(problem + &describe_set_aside(&claimed)),
+                    });
                 }
             }
         }
@@ -94,6 +97,14 @@ fn add_claim(reply: &mut BackupClaimResponse, url: String, set_aside: Option<Vec
         description: cluster.to_string(),
     }));
     reply.owned_targets.push(url);
+}
+
+/// Returns the end of an error, which tells what the claims of the other targets have done.
+fn describe_set_aside(claimed: &BackupClaimResponse) -> String {
+    let describe = |BackupCluster { target, description, .. }: &BackupCluster| {
+        format!("; {target} is claimed, which sets aside the cluster with the run {description}")
+    };
+    claimed.set_aside.iter().map(describe).collect()
 }
 
 /// Works on each target. One that fails does not keep the others from their turn.
