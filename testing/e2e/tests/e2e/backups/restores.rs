@@ -22,6 +22,8 @@ fn three_members_restore_one_cluster_although_a_segment_of_any_of_them_is_damage
     (0..3).for_each(|at| wait_for(cluster.member(at), "last_revision", 1));
     let (revision, keys) = write_keys(cluster.member(0), "a");
     (0..3).for_each(|at| wait_for(cluster.member(at), "last_revision", revision));
+    // Otherwise a kill could cause an election, whose entry only one member may upload.
+    (0..3).for_each(|at| cluster.pause(at).unwrap());
     (0..3).for_each(|at| cluster.kill(at).unwrap());
     let members: Vec<_> = (0..3).map(|at| format!("m{at}={}", cluster.peer_url(at))).collect();
     let initial_cluster = format!("--initial-cluster={}", members.join(","));
