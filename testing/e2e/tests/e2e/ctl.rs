@@ -132,6 +132,8 @@ impl ScriptTarget for CtlTarget<'_> {
         let places =
             [(self.member.endpoint(), "ENDPOINT"), (format!("{}", self.folder().display()), "DIR")];
         let stdout = mask(&pintle_e2e::without_descriptions(stdout), &places, args);
+        // Go's protobuf prints one or two spaces, which depends on the build of the program.
+        let stdout = stdout.replace("  alarm:", " alarm:");
         let mut stderr =
             mask::logs(&mask(&pintle_e2e::without_descriptions(stderr), &places, args));
         // Only `pintle ctl` names the line of an invalid input, and has this flag.
