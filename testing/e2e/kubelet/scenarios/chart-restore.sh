@@ -30,7 +30,8 @@ file=$(manual install/helm snapshot-now | grep -o 'db-[0-9_-]*' | tail -n 1)
 helm uninstall etcd
 manual install/helm restore "/existingSecret/d; s/db-2026.*/$file/"
 release=restored-etcd
-eventually has_logged "$release-0" 'rejects the generated one'
+# A pod that has missed the founding only waits for the other two.
+eventually prints '*rejects the generated one*' kubectl logs -l app.kubernetes.io/instance=restored
 helm upgrade restored packaging/helm/pintle --reuse-values
 prints '*RESTORES_WITH_GENERATED_PASSWORD=yes*' kubectl get configmap "$release-scripts" -o yaml
 

@@ -25,6 +25,9 @@ const STOP_TIME: Duration = Duration::from_millis(500);
 /// The time for which a member that heals itself may be away after the clients have stopped.
 const HEALING_TIME: Duration = Duration::from_secs(15);
 
+/// The time limit for writing the keys of a large store. etcd can need more than a minute.
+const LARGE_FILL_TIME: Duration = Duration::from_mins(5);
+
 /// The start of the values that the clients list.
 const LISTED_VALUE: &str = "a listed value";
 
@@ -132,7 +135,7 @@ impl Run<'_> {
             ensure!(filled.code == 0, "writing the large range: {filled:?}");
         }
         if self.schedule.is_large {
-            let filled = self.start_program("fill-small", &[0, 1, 2])?.wait(TIMEOUT)?;
+            let filled = self.start_program("fill-small", &[0, 1, 2])?.wait(LARGE_FILL_TIME)?;
             ensure!(filled.code == 0, "writing the keys to delete: {filled:?}");
         }
         if self.schedule.has(Fault::RollBack) {
