@@ -56,6 +56,8 @@ pub(crate) struct Driver {
     step_micros: AtomicU64,
     /// The time in nanoseconds until which the raft thread sleeps.
     wake_at_nanos: AtomicU64,
+    /// The second in which the timeout of a read barrier was last logged.
+    read_timeout_second: AtomicU64,
     inline_step: InlineStep,
 }
 
@@ -77,6 +79,7 @@ impl Driver {
             stalled_read_permits: Arc::new(Semaphore::new(BLOCKING_LIMIT)),
             step_micros: AtomicU64::new(0),
             wake_at_nanos: AtomicU64::new(0),
+            read_timeout_second: AtomicU64::new(0),
             inline_step: InlineStep::default(),
         }
     }

@@ -416,7 +416,7 @@ impl RaftLoop {
         let term = self.parts.raft.status().hard_state.term.0;
         if leader != 0 && leader != before {
             self.context.metrics.leader_changes.inc();
-            self.context.member_log().leader_elected(leader, term);
+            self.context.member_log().leader_elected(before, leader, term);
             self.election.on_leader_elected(self.now);
         }
         if leader == 0 && before != 0 {
@@ -431,6 +431,13 @@ impl RaftLoop {
             // The previous leader will not answer the requests for a read index.
             self.pending_reads.retry_unconfirmed();
             self.context.supervisor().note_leader(self.now, leader);
+        }
+        match soft_state.role {
+            StateRole::PreCandidate => self.context.member_log().election_started(term),
+            StateRole::Candidate if !self.options.pre_vote => {
+                self.context.member_log().election_started(term.saturating_sub(1));
+            }
+            StateRole::Candidate | StateRole::Follower | StateRole::Leader => {}
         }
         self.context.member_status.set_role(soft_state.role);
         self.context.member_status.set_leader(leader, self.now);
@@ -615,7 +622,7 @@ impl RaftLoop {
         self.campaign_if_due();
         self.give_up_if_due();
         if self.pending_reads.tick(now) {
-            self.context.metrics.slow_read_index.inc();
+            self.report_slow_read_index();
         }
         self.compact_if_due();
         self.expire_if_due();

@@ -18,6 +18,9 @@ use crate::rejection::{Rejection, Rejections};
 use crate::retry_pace::RetryPace;
 use crate::stream_writer::{PushResult, StreamWriter};
 
+/// The shortest time between two warnings about dropped messages, which come by the thousand.
+const DROP_LOG_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Another member.
 pub(crate) struct RemotePeer {
     pub(crate) id: u64,
@@ -45,6 +48,8 @@ pub(crate) struct RemotePeer {
     active_streams: Mutex<ActiveStreams>,
     /// Requests that the other member has rejected.
     rejections: Rejections,
+    /// The time of the last warning about a dropped message.
+    drop_logged_at: Mutex<Option<Instant>>,
     tasks: Mutex<Vec<AbortHandle>>,
     metrics: Arc<Metrics>,
 }
@@ -87,6 +92,7 @@ impl RemotePeer {
             renewals: OnceLock::new(),
             active_streams: Mutex::default(),
             rejections: Rejections::default(),
+            drop_logged_at: Mutex::default(),
             tasks: Mutex::default(),
             metrics,
             id_text,
@@ -149,7 +155,7 @@ impl RemotePeer {
     /// Queues a message for a stream, or for the pipeline if there is none. Returns false if it was
     /// dropped.
     pub(crate) fn send(&self, message: Box<Message>) -> bool {
-        let is_append = is_append(&message);
+        let (is_append, message_type) = (is_append(&message), message.r#type());
         let mut result = PushResult::NoStream(message);
         for (writer, accepts_message) in
             [(&self.msgapp_writer, is_append), (&self.message_writer, true)]
@@ -163,18 +169,35 @@ impl RemotePeer {
             PushResult::Queued => true,
             PushResult::QueueFull => false,
             PushResult::NoStream(message) => {
-                let is_heartbeat = message.r#type() == MessageType::MsgHeartbeat;
+                let is_heartbeat = message_type == MessageType::MsgHeartbeat;
                 let is_skipped = is_heartbeat && !self.pace.posts_heartbeat();
                 is_skipped || self.pipeline.push(*message)
             }
         };
         if !is_queued {
+            self.log_dropped(message_type);
             self.metrics.sent_failures.with_label_values(&[self.id_text.as_str()]).inc();
             if let Some(counter) = self.append_counter.as_ref().filter(|_| is_append) {
                 counter.failed();
             }
         }
         is_queued
+    }
+
+    fn log_dropped(&self, message_type: MessageType) {
+        let mut logged_at = self.drop_logged_at.lock().expect("no thread panics with this lock");
+        if logged_at.is_some_and(|time| time.elapsed() < DROP_LOG_INTERVAL) {
+            return;
+        }
+        *logged_at = Some(Instant::now());
+        tracing::warn!(
+            "message-type" = message_type.as_str_name(),
+            "local-member-id" = self.local_id_text,
+            from = self.local_id_text,
+            "remote-peer-id" = self.id_text,
+            "remote-peer-active" = self.is_reached(),
+            "dropped internal Raft message since sending buffer is full"
+        );
     }
 
     pub(crate) fn wake(&self) {

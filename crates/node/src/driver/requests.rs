@@ -3,6 +3,7 @@
 //! A caller that gives up drops its future, so nothing after an `await` runs. Guards count those.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use pintle_proto::etcdserverpb::InternalRaftRequest;
@@ -135,9 +136,24 @@ impl Driver {
             self.step_after_ready_tasks().await;
             confirmed.await
         });
-        let answer = confirmed.await.map_err(|_| Error::Timeout)?;
+        let Ok(answer) = confirmed.await else {
+            self.log_read_timeout();
+            return Err(Error::Timeout);
+        };
         ScopeGuard::into_inner(unanswered);
         answer.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// Logs at most one line in a second, since thousands of reads can time out together.
+    fn log_read_timeout(&self) {
+        let second = self.context.now().as_secs();
+        let is_first = self.read_timeout_second.swap(second, Ordering::Relaxed) != second;
+        if is_first && self.context.member_status.serves.is_set() {
+            tracing::warn!(
+                timeout = ?self.context.limits.request_timeout,
+                "timed out waiting for read index response (local node might have slow network)"
+            );
+        }
     }
 
     /// Has the next step call a function with the raft loop, and returns its result.

@@ -65,15 +65,22 @@ impl MemberLog {
     }
 
     /// Logs a new leader. The target is `raft`, as in etcd.
-    pub(crate) fn leader_elected(self, leader: u64, term: u64) {
+    pub(crate) fn leader_elected(self, before: u64, leader: u64, term: u64) {
         let (local_id, leader) = (self.member(), MemberId(leader).to_string());
         if local_id == leader {
             tracing::info!(target: "raft", "{local_id} became leader at term {term}");
         }
-        tracing::info!(
-            target: "raft",
-            "raft.node: {local_id} elected leader {leader} at term {term}"
-        );
+        let change = match before {
+            0 => format!("elected leader {leader}"),
+            _ => format!("changed leader from {} to {leader}", MemberId(before)),
+        };
+        tracing::info!(target: "raft", "raft.node: {local_id} {change} at term {term}");
+    }
+
+    /// Logs that this member has become a candidate. `term` is the one before the election.
+    pub(crate) fn election_started(self, term: u64) {
+        let local_id = self.member();
+        tracing::info!(target: "raft", "{local_id} is starting a new election at term {term}");
     }
 
     /// Logs the loss of the leader.

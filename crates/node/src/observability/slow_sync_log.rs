@@ -1,9 +1,11 @@
-//! The warning that names the disk as the cause of slow requests.
+//! The warnings that name the disk as the cause of slow requests.
 
 use std::time::Duration;
 
 /// A write can wait for two syncs, and is logged as slow after 300 ms by default.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
+/// etcd logs each sync that takes longer, and runbooks search for that line.
+const VERY_SLOW_SYNC: Duration = Duration::from_secs(1);
 /// The shortest time between two warnings.
 const INTERVAL: Duration = Duration::from_secs(60);
 
@@ -17,6 +19,9 @@ pub(crate) struct SlowSyncLog {
 impl SlowSyncLog {
     /// Notes a sync that has just ended, and logs the warning if it is due.
     pub(crate) fn record(&mut self, now: Duration, took: Duration) {
+        if took > VERY_SLOW_SYNC {
+            tracing::warn!(?took, "expected-duration" = ?VERY_SLOW_SYNC, "slow fdatasync");
+        }
         if self.is_due(now, took) {
             tracing::warn!(
                 ?took,

@@ -142,6 +142,16 @@ impl RaftLoop {
         }
     }
 
+    /// Counts and logs a round that is about to be repeated.
+    pub(super) fn report_slow_read_index(&self) {
+        self.context.metrics.slow_read_index.inc();
+        tracing::warn!(
+            "sent-request-id" = self.pending_reads.rounds.last().map(|round| round.number),
+            "retry-timeout" = ?RETRY_AFTER,
+            "waiting for ReadIndex response took too long, retrying"
+        );
+    }
+
     /// Starts a round for the waiting reads, if there is a leader.
     pub(super) fn request_read_index(&mut self) {
         if self.leader().is_none() || !self.pending_reads.can_start_round() {

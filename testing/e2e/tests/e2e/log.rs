@@ -260,3 +260,26 @@ fn the_slow_request_log_shows_the_time_of_each_step() {
         assert!(is_logged.is_some(), "{kind}: {}", member.log_tail());
     }
 }
+
+#[test]
+fn a_slow_sync_and_a_silent_leader_get_the_lines_that_runbooks_search_for() {
+    let flags = ["--election-timeout=3000"];
+    let mut cluster =
+        Cluster::start_with_sync_faults("runbooks", &[&Server::pintle(); 2], &flags).unwrap();
+    let leader = cluster.wait_for_leader().unwrap();
+    let follower = 1 - leader;
+    cluster.slow_syncs(follower, Files::Log, std::time::Duration::from_millis(1100));
+    cluster.call_until_ok(follower, &PutRequest { key: "k".into(), ..Default::default() }).unwrap();
+    cluster.heal_syncs(follower);
+    cluster.pause(leader).unwrap();
+    cluster.call(follower, &pintle_e2e::all_keys(0)).unwrap_err();
+    let log = cluster.member(follower).log();
+    for words in [
+        r#""msg":"slow fdatasync","took":""#,
+        "waiting for ReadIndex response took too long",
+        "timed out waiting for read index response",
+        "is starting a new election at term",
+    ] {
+        assert!(log.contains(words), "{words:?} in {log}");
+    }
+}
