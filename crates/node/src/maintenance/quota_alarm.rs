@@ -67,14 +67,14 @@ impl QuotaUsageLevel {
 
 impl Maintenance<'_> {
     /// Checks that a request of this cost fits into the quota. If not, raises the NOSPACE alarm
-    /// before it returns the error, unless this member is a serving learner.
+    /// before it returns the error, unless this member is a learner.
     pub async fn check_quota(self, cost: u64) -> Result<(), Error> {
         let views = self.driver.views();
         let Err(no_space) = views.check_quota(cost) else {
             let must_wait = cost > 0 && views.is_write_buffer_full();
             return if must_wait { Err(Error::TooManyRequests) } else { Ok(()) };
         };
-        if !views.alarms.is_active(AlarmType::Nospace) && !self.context.is_serving_learner() {
+        if !views.alarms.is_active(AlarmType::Nospace) && !Status::new(self.driver).is_learner() {
             let alarm = Some(no_space_alarm_request(self.context.member_id));
             let raise = InternalRaftRequest { alarm, ..Default::default() };
             if let Err(error) = self.driver.propose(raise).await {

@@ -187,14 +187,12 @@ impl RaftLoop {
     }
 
     /// A follower that catches up may apply faster than it compacts, which is no reason to stop the
-    /// writes of all. Neither is the size of a serving learner, also before its log lists it.
+    /// writes of all. Neither is the size of a learner, also before its log lists it.
     pub(super) fn raise_no_space_alarm(&mut self) {
         let is_compacting = self.parts.state.views().reader.is_compacting_to(i64::MAX);
         let members = &self.parts.state.views().members;
-        let is_listed = members.member(pintle_state::MemberId(self.context.member_id)).is_some();
-        if !is_listed
-            || self.context.is_serving_learner()
-            || (!self.leads() && is_compacting.unwrap_or(false))
+        let own = members.member(pintle_state::MemberId(self.context.member_id));
+        if own.is_none_or(|own| own.is_learner) || (!self.leads() && is_compacting.unwrap_or(false))
         {
             return;
         }

@@ -1,6 +1,6 @@
 //! The space quota: a warning before it is used up, the NOSPACE alarm, and writes after the alarm.
 
-use pintle_e2e::{Client, Member, Server, TempDir, all_keys};
+use pintle_e2e::{Client, Cluster, Member, Server, TempDir, all_keys};
 use pintle_proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
     request_op::Request,
@@ -82,4 +82,21 @@ fn the_alarm_is_disarmed_automatically_with_its_flag() {
     assert!(is_logged.is_some(), "{}", member.log_tail());
     assert_eq!(alarms(&client), 0);
     client.call(&PutRequest { key: "a".into(), ..PutRequest::default() }).unwrap();
+}
+
+#[test]
+fn a_learner_with_a_smaller_quota_raises_no_alarm() {
+    let mut cluster = Cluster::start("learner-quota", &[&Server::pintle()], &[]).unwrap();
+    let voter = cluster.peer_url(0).to_owned();
+    let learner = cluster.join_member(&voter, &["--auto-promote=false", QUOTA]).unwrap();
+    cluster.wait_until_ready(learner).unwrap();
+    let put =
+        PutRequest { key: "k".into(), value: vec![b'x'; 1 << 20].into(), ..Default::default() };
+    for megabytes in 1..10 {
+        cluster.call(0, &put).unwrap();
+        let is_stored =
+            || cluster.status(learner).filter(|it| it.db_size_in_use >= megabytes << 20);
+        assert!(pintle_e2e::wait_until(TIMEOUT, is_stored).is_some());
+    }
+    assert_eq!(cluster.call(0, &AlarmRequest::default()).unwrap().alarms, []);
 }
