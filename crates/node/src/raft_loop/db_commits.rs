@@ -4,11 +4,13 @@
 //! however little has changed, so by default a trickle of keys and leases is collected.
 //!
 //! The guarantee: a change is sealed within [`MAX_DEFERRAL`] and one tick, unless the previous
-//! commit still runs. Snapshots, hashes and backups ask for a commit of their own.
+//! commit still runs. All snapshots, hashes and backups ask for a commit of their own.
+//! A compaction and a change of the cluster or its users end the deferral.
 
 use std::time::Duration;
 
 use pintle_mvcc::Backend;
+use pintle_state::Version;
 
 use crate::storage::snapshot::DueSnapshot;
 
@@ -27,6 +29,8 @@ pub(super) struct DbCommits {
     seals: u64,
     /// The raft snapshot that is due once the last sealed buffer is committed.
     due_snapshot: Option<DueSnapshot>,
+    /// A lower storage version that is not announced yet, and the number of its commit.
+    lowered_version: Option<(Version, u64)>,
 }
 
 impl DbCommits {
@@ -36,6 +40,7 @@ impl DbCommits {
             deferred_until: Duration::ZERO,
             appended_at: Duration::ZERO,
             seals: backend.commits(),
+            lowered_version: None,
             due_snapshot: None,
         }
     }
@@ -82,11 +87,26 @@ impl DbCommits {
         self.due_snapshot = due_snapshot;
     }
 
+    pub(super) fn on_version_lowered(&mut self, version: Version) {
+        self.lowered_version = Some((version, self.seals + 1));
+        self.end_deferral();
+    }
+
+    /// Takes the lower storage version if the db file has it.
+    pub(super) fn take_lowered_version(&mut self, backend: &Backend) -> Option<Version> {
+        let committed = self.lowered_version.take_if(|(_, commit)| backend.commits() >= *commit);
+        committed.map(|(version, _)| version)
+    }
+
     /// Returns whether all sealed buffers are in the db file.
     pub(super) fn are_done(&self, backend: &Backend) -> bool {
         let commits = backend.commits();
         debug_assert!(commits <= self.seals, "only the raft loop seals buffers");
         commits == self.seals
+    }
+
+    pub(super) fn has_due_snapshot(&self) -> bool {
+        self.due_snapshot.is_some()
     }
 
     /// Takes the raft snapshot that has waited for the last commit.
@@ -110,6 +130,7 @@ mod tests {
                 deferred_until: ms(0),
                 appended_at: ms(appended_at),
                 seals: 0,
+                lowered_version: None,
                 due_snapshot: None,
             };
             commits.defer(ms(0));

@@ -271,7 +271,8 @@ impl RaftLoop {
             || pending.blocks_compaction
             || pending.ops >= self.options.batch_limit
             || unsealed_bytes >= SEAL_BYTES.min(self.options.write_buffer_bytes / 2)
-            || self.outgoing_snapshots.needs_commit();
+            || self.outgoing_snapshots.needs_commit()
+            || self.snapshot_needs_commit();
         // A restart, also of etcd, applies the log at once only up to the stored commit index.
         let is_idle = self.db_commits.idle_time(now) >= self.options.batch_interval;
         if (due || is_idle) && self.unwritten_hard_state.is_some() {
@@ -290,6 +291,12 @@ impl RaftLoop {
             }
         }
         Ok(())
+    }
+
+    fn snapshot_needs_commit(&self) -> bool {
+        self.parts.snapshots.is_due(&self.parts.state, self.now)
+            && !self.db_commits.has_due_snapshot()
+            && self.db_commits.are_done(&self.parts.state.views().backend)
     }
 
     /// Seals the buffer of the backend, so that it can be committed. Returns whether there was
@@ -322,6 +329,7 @@ impl RaftLoop {
             return Ok(());
         }
         self.send_snapshots();
+        self.log_committed_downgrade();
         if let Some(due) = self.db_commits.take_due_snapshot(&self.parts.state.views().backend) {
             self.follow_up.snapshot = Some(self.parts.snapshots.job(due));
         }
@@ -348,16 +356,24 @@ impl RaftLoop {
         let lower = self.parts.state.storage_downgrade_target().filter(|_| written.forced);
         if let Some(version) = lower {
             self.parts.state.downgrade_storage_version(version)?;
-            lifecycle_log::storage_version_set(version);
-            let downgrade = self.parts.state.views().members.downgrade();
-            if downgrade.enabled {
-                tracing::info!(
-                    "target-version" = downgrade.target_version,
-                    "server-version" = SERVER_VERSION,
-                    "The server is ready to downgrade"
-                );
-            }
+            self.db_commits.on_version_lowered(version);
         }
         Ok(())
+    }
+
+    /// Announces a lower storage version once the db file has it, since operators then stop the
+    /// member and start an older etcd.
+    fn log_committed_downgrade(&mut self) {
+        let backend = &self.parts.state.views().backend;
+        let Some(version) = self.db_commits.take_lowered_version(backend) else { return };
+        lifecycle_log::storage_version_set(version);
+        let downgrade = self.parts.state.views().members.downgrade();
+        if downgrade.enabled {
+            tracing::info!(
+                "target-version" = downgrade.target_version,
+                "server-version" = SERVER_VERSION,
+                "The server is ready to downgrade"
+            );
+        }
     }
 }

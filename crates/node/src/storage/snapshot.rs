@@ -140,22 +140,28 @@ impl Snapshots {
         self.last_v2_request = self.last_v2_request.max(index);
     }
 
+    /// Returns whether a snapshot only waits for the next commit of the db file.
+    pub(crate) fn is_due(&self, state: &State, now: Duration) -> bool {
+        let new_entries = state.applied().index.saturating_sub(self.last_index);
+        let is_wanted = new_entries > self.snapshot_count
+            || state.storage_downgrade_target().is_some()
+            || self.must_cover_v2_request(state, now);
+        is_wanted && new_entries > 0 && !self.is_writing
+    }
+
+    fn must_cover_v2_request(&self, state: &State, now: Duration) -> bool {
+        // etcd 3.7 cannot take over keys of the v2 API anyway.
+        self.has_uncovered_v2_request() && now >= self.next_v2_snapshot && !has_v2_keys(state)
+    }
+
     /// Returns a snapshot of the current state if one is due.
     pub(crate) fn due_snapshot(&mut self, state: &State, now: Duration) -> Option<DueSnapshot> {
-        if self.is_writing {
+        if !self.is_due(state, now) {
             return None;
         }
         let applied = state.applied();
         let forced = state.storage_downgrade_target().is_some();
-        // etcd 3.7 cannot take over keys of the v2 API anyway.
-        let covers_v2_request =
-            self.has_uncovered_v2_request() && now >= self.next_v2_snapshot && !has_v2_keys(state);
-        if applied.index.saturating_sub(self.last_index) <= self.snapshot_count
-            && !forced
-            && !covers_v2_request
-        {
-            return None;
-        }
+        let covers_v2_request = self.must_cover_v2_request(state, now);
         let info = SnapshotInfo::of(state)?;
         if covers_v2_request {
             self.next_v2_snapshot = now + V2_SNAPSHOT_INTERVAL;

@@ -145,3 +145,16 @@ fn a_member_starts_with_the_flags_of_kubeadm_1_33_and_warns_as_check_config_does
     let gate = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
     assert!(gate.is_some_and(|line| line.ends_with(" 1")), "{gate:?}");
 }
+
+#[test]
+fn a_snapshot_of_the_log_does_not_wait_for_the_next_regular_commit() {
+    let (dir, flags) =
+        (TempDir::new("snapshot-count"), ["--snapshot-count=10", "--backend-batch-interval=1h"]);
+    let member = Member::start(&Server::pintle(), dir.path(), &flags).unwrap();
+    let client = Client::connect(&member).unwrap();
+    for _ in 0..11 {
+        client.call(&PutRequest { key: "k".into(), ..PutRequest::default() }).unwrap();
+    }
+    let is_saved = || member.log().contains("saved snapshot to disk").then_some(());
+    assert!(pintle_e2e::wait_until(crate::timing::TIMEOUT, is_saved).is_some());
+}
