@@ -180,6 +180,7 @@ impl From<pintle_node::Error> for Status {
             | pintle_node::Error::UnknownLearnerLimit { .. }
             | pintle_node::Error::MemberTooOld(_)
             | pintle_node::Error::TxnHarmsEtcd { .. }
+            | pintle_node::Error::TxnHarmsReturningEtcd
             | pintle_node::Error::V2Unsupported { .. } => {
                 Self::new(Code::FailedPrecondition, format!("etcdserver: {error}"))
             }

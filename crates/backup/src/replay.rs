@@ -4,9 +4,8 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use pintle_env::{Access, BulkWriter, Disk};
-use pintle_mvcc::Bucket;
-use pintle_mvcc::{Backend, CompactJob, CompactionProgress};
+use pintle_env::{Access, BulkWriter, Disk, bulk_buffer_bytes};
+use pintle_mvcc::{Backend, Bucket};
 use pintle_proto::Message as _;
 use pintle_proto::raftpb::Snapshot;
 use pintle_state::{ReplayedState, State};
@@ -14,9 +13,6 @@ use pintle_state::{ReplayedState, State};
 use crate::manifest::Manifest;
 use crate::store::{MAX_OBJECT_BYTES, read_each};
 use crate::{BaseName, Error, Plan, Position, SegmentName, Store, segment};
-
-/// The number of records that a compaction handles between two looks at the size of the changes.
-const COMPACTION_STEP: usize = 10_000;
 
 /// Is called for each object that has been read, with the number of those so far and of all.
 pub type Progress<'a> = &'a dyn Fn(u64, u64);
@@ -88,8 +84,8 @@ impl<'a> Replay<'a> {
     ) -> Result<State, Error> {
         let (Plan { segments, end, .. }, store) = (self.plan, self.store);
         let (parts, total) = (self.manifest.parts(), self.manifest.parts() + segments.len() as u64);
-        if let Some(job) = self.state.take_resumed_compaction() {
-            self.compact(job)?;
+        if let Some(mut job) = self.state.take_resumed_compaction() {
+            self.state.run_compaction(&mut job, bulk_buffer_bytes())?;
         }
         let read = |name: &SegmentName| segment::read(store, name);
         // Another run may have had more memory, and so larger objects.
@@ -108,7 +104,7 @@ impl<'a> Replay<'a> {
             (self.progress)(parts + position as u64 + 1, total);
             Ok(())
         })?;
-        self.commit()?;
+        self.state.commit()?;
         Ok(self.state)
     }
 
@@ -123,37 +119,15 @@ impl<'a> Replay<'a> {
     }
 
     fn apply(&mut self, record: &segment::Record) -> Result<(), Error> {
-        if let Some(job) = self.state.apply_stored(&record.entry)? {
-            self.compact(job)?;
+        if let Some(mut job) = self.state.apply_stored(&record.entry)? {
+            self.state.run_compaction(&mut job, bulk_buffer_bytes())?;
         }
         let (expected, found) = (record.revision, self.state.views().reader.current_revision());
         if found != expected {
             let (index, version) = (record.entry.index(), self.manifest.version.clone());
             return Err(Error::OtherRevision { index, expected, found, version });
         }
-        self.commit_if_due()
-    }
-
-    /// Carries out a compaction, and commits it so that its pages are used again. The db file would
-    /// otherwise get all that was written since the base, and exceed the quota.
-    fn compact(&mut self, mut job: CompactJob) -> Result<(), Error> {
-        // It never has to wait: there are no readers, and all earlier ones are done.
-        while job.step(COMPACTION_STEP)? == CompactionProgress::More {
-            self.commit_if_due()?;
-        }
-        self.commit()
-    }
-
-    fn commit_if_due(&mut self) -> Result<(), Error> {
-        if self.state.views().backend.pending().bytes >= pintle_env::bulk_buffer_bytes() {
-            self.commit()?;
-        }
-        Ok(())
-    }
-
-    fn commit(&mut self) -> Result<(), Error> {
-        self.state.seal();
-        Ok(self.state.views().backend.commit_sealed().map(drop)?)
+        Ok(self.state.commit_if_full(bulk_buffer_bytes())?)
     }
 }
 

@@ -9,6 +9,7 @@ mod backups;
 pub mod check;
 mod healing;
 mod listeners;
+pub(crate) mod max_cluster_version;
 mod memory;
 mod protections;
 mod tls;
@@ -502,6 +503,7 @@ fn raft(settings: &Settings) -> RaftOptions {
         initial_election_tick_advance: settings.flag("initial-election-tick-advance"),
         pre_vote: settings.flag("pre-vote"),
         leader_priority: settings.int("leader-priority"),
+        max_cluster_version: max_cluster_version::read(settings),
         strict_reconfig_check: settings.flag("strict-reconfig-check"),
         snapshot_count: non_zero_or(settings.uint("snapshot-count"), 10_000),
         catchup_entries: non_zero_or(settings.uint("snapshot-catchup-entries"), 5_000),

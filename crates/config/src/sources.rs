@@ -36,10 +36,11 @@ impl Sources {
             return Sources { settings: flags, notices, conflicts };
         }
         let mut settings = read_file(&path);
+        let notices = add_max_cluster_version(&mut settings, &flags, variables);
         settings.problems.splice(0..0, flags.problems);
         settings.path = Some(path);
         old_settings::apply(&mut settings, problems);
-        Sources { settings, notices: Vec::new(), conflicts: Vec::new() }
+        Sources { settings, notices, conflicts: Vec::new() }
     }
 
     /// Logs which variables are used, as etcd does.
@@ -80,6 +81,24 @@ impl Sources {
             }
         }
     }
+}
+
+/// Takes `--max-cluster-version` from its flag or variable if the config file lacks it. To ignore
+/// it like the others would raise the cluster version, which a restart cannot undo.
+fn add_max_cluster_version(
+    settings: &mut Settings,
+    flags: &Settings,
+    variables: &[(OsString, OsString)],
+) -> Vec<Notice> {
+    let name = member::max_cluster_version::NAME;
+    if !settings.text(name).is_empty() {
+        return Vec::new();
+    }
+    if flags.is_set(name) {
+        settings.set_by_name(name, flags.text(name).as_ref());
+    }
+    let variable = variables.iter().filter(|(name, _)| name == "ETCD_MAX_CLUSTER_VERSION");
+    environment::apply(settings, &Vec::from_iter(variable.cloned())).0
 }
 
 /// Returns the errors in the options of the member and of its log.

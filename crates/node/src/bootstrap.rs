@@ -372,7 +372,7 @@ impl Bootstrapper<'_> {
             .map_err(|error| Fatal::Metadata(error.to_string()))?;
         let (cluster_id, member_id) = (metadata.cluster_id(), metadata.node_id());
         check_db_matches_log(snapshot, &recovered, state)?;
-        state.set_missing_applied_term(term_of(state.applied().index, snapshot, &recovered));
+        state.set_applied_term(term_of(state.applied().index, snapshot, &recovered));
         let replayed = self.replay(snapshot, &recovered, state, cluster_id)?;
         let last_v2_request = match state.conf_state() {
             Some(_) => replayed.last_v2_request(),

@@ -73,6 +73,7 @@ pub(crate) struct Limits {
     /// Whether changes of the members that endanger the quorum are refused.
     pub(crate) strict_reconfig: bool,
     pub(crate) max_learners: usize,
+    pub(crate) max_cluster_version: Option<pintle_state::Version>,
     pub(crate) learner_serves_clients: bool,
 }
 
@@ -85,6 +86,7 @@ impl Limits {
             election_timeout: options.raft.tick * options.raft.election_ticks,
             strict_reconfig: options.raft.strict_reconfig_check,
             max_learners: options.max_learners,
+            max_cluster_version: options.raft.max_cluster_version,
             learner_serves_clients: options.learner_serves_clients,
         }
     }

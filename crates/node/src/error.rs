@@ -141,6 +141,14 @@ pub enum Error {
         /// The id of the member.
         member: pintle_state::MemberId,
     },
+    /// The same, while etcd may take the place of any member.
+    #[error(
+        "this transaction deletes all keys from a key on, and then puts one of them; etcd loses \
+         such a key and stops if that revision is compacted, and --max-cluster-version keeps the \
+         data fit for etcd: delete only the ranges between the keys that you put, or use two \
+         transactions"
+    )]
+    TxnHarmsReturningEtcd,
     /// The request has no known kind.
     #[error("unknown method")]
     UnknownMethod,
@@ -170,6 +178,10 @@ impl From<pintle_mvcc::Error> for Error {
     }
 }
 
+/// The warning about a directory that only a file in `member/pintle` keeps out of use.
+const NOT_FOR_ETCD: &str =
+    "Do not start etcd on this directory either, because it would use the data";
+
 /// An error that keeps a member from starting or from continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
@@ -189,7 +201,7 @@ pub enum Fatal {
     #[error(
         "the data in {0} is damaged: {what}. Nothing was deleted. `pintle check {0}` tells what \
          is affected. If the other members are healthy, replace this one; if there are none, \
-         `pintle salvage` saves what is intact",
+         `pintle salvage` saves what is intact. {NOT_FOR_ETCD}",
         .data_dir.display()
     )]
     Damaged {
@@ -299,7 +311,7 @@ pub enum Fatal {
          directory, then either replace the member, or stop the others and run `pintle recover` on \
          it. If the others have only started without their volumes, stop all members, put these \
          volumes back, and only then delete the files another-history and rolled-back in each \
-         member/pintle. See docs/operate/another-history.md"
+         member/pintle. {NOT_FOR_ETCD}. See docs/operate/another-history.md"
     )]
     AnotherHistory(String),
     /// The log lacks entries that this id has acknowledged, and the member has `--auto-rejoin`.
@@ -307,7 +319,7 @@ pub enum Fatal {
         "the log is shorter than the leader expects: was this disk rolled back or copied, or do \
          the others have the wrong disks? This member keeps its data. If the others have a quorum \
          and the right data, move its data directory and any --wal-dir away and start it: see \
-         docs/operate/members.md"
+         docs/operate/members.md. {NOT_FOR_ETCD}"
     )]
     RolledBack,
     /// Another process with the id of this member answers at its peer URL.

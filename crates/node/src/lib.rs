@@ -30,6 +30,7 @@
 //! | `status`, `reads`, `leases`, `auth` | one topic each, with its handle, such as [`Leases`] |
 //! | `membership`, `maintenance`, `v2`, `peer_events` | further topics with their handles |
 //! | `monitor` | tasks that watch the disk, and get the answers for the supervisor |
+//! | `older_etcd` | keeps requests out of the log that an older etcd would apply differently |
 //! | `node` | [`Node`], which takes proposals and gives out the handles |
 //! | `running`, `stepped` | a member with threads, and one without them for simulations |
 
@@ -47,6 +48,7 @@ mod membership;
 mod monitor;
 mod node;
 mod observability;
+mod older_etcd;
 mod options;
 mod peer_events;
 mod quorum;
@@ -79,7 +81,7 @@ pub use options::{
 pub use peer_events::PeerEvents;
 pub use peer_events::incoming_snapshot::IncomingSnapshot;
 pub use pintle_mvcc::HashKv;
-pub use pintle_state::{AuthInfo, Image, Member, MemberId, Rejected, RequiredPermission};
+pub use pintle_state::{AuthInfo, Image, Member, MemberId, Rejected, RequiredPermission, Version};
 pub use raft_loop::{Tap, no_op_request};
 pub use reads::{RangeRead, Reads};
 pub use running::Running;

@@ -114,8 +114,16 @@ impl<'a> Membership<'a> {
     /// Changes the peer URLs of a member.
     pub async fn update(self, id: u64, peer_urls: &[String]) -> Result<Vec<MemberPb>, Error> {
         let peer_urls = peer_urls.to_vec();
-        let member = Member { id: MemberId(id), peer_urls, ..Member::default() };
-        self.propose_conf_change(|change| member_change::update(change, &member)).await
+        let change = |change| {
+            let id = MemberId(id);
+            // Before 3.5.31 and 3.6.12, etcd also takes the role from the entry.
+            let is_learner = self.driver.views().members.member(id).is_some_and(|it| it.is_learner);
+            member_change::update(
+                change,
+                &Member { id, peer_urls, is_learner, ..Member::default() },
+            )
+        };
+        self.propose_conf_change(change).await
     }
 
     /// Promotes a learner to a voter. Only the leader knows whether the learner is ready, so other

@@ -73,14 +73,13 @@ impl Node {
     }
 
     /// Replicates a request and returns its result once it is applied. The header may name the
-    /// user. Refuses a request that would stop a member of etcd.
-    pub async fn propose(&self, request: InternalRaftRequest) -> Result<(Reply, i64), Error> {
-        if request.txn.as_ref().is_some_and(crate::wire::version_compat::puts_a_deleted_key)
-            && let Some(member) = Box::pin(self.versions().find_possible_etcd()).await
-        {
-            return Err(Error::TxnHarmsEtcd { member });
-        }
-        self.driver.propose(request).await
+    /// user. Refuses a request that would stop a member of etcd, or that it would apply
+    /// differently.
+    pub fn propose(
+        &self,
+        request: InternalRaftRequest,
+    ) -> impl Future<Output = Result<(Reply, i64), Error>> {
+        crate::older_etcd::propose(&self.driver, request)
     }
 
     /// Returns when everything acknowledged before the call is visible to reads.

@@ -204,7 +204,12 @@ impl Running {
     /// Updates the cluster version while this member leads, at once after an election.
     async fn watch_versions(&self) {
         let mut leaders = self.node.context.member_status.leaders();
+        self.node.versions().warn_if_above_max();
+        let mut is_repeated = false;
         loop {
+            if self.node.status().is_leader() && !is_repeated {
+                is_repeated = self.node.versions().repeat_held_version().await.is_ok();
+            }
             if self.node.status().is_leader()
                 && let Err(failure) = self.node.versions().update_cluster_version().await
             {

@@ -113,7 +113,13 @@ fn unused_flags_and_variables(
     let flags = flags.map(|row| format!("--{}", row.name)).chain(old_flags);
     let names = variables.iter().map(|(name, _)| name.display().to_string());
     let names = names.filter(|name| name.starts_with("ETCD_") && name != "ETCD_CONFIG_FILE");
-    flags.chain(names).map(|name| format!("{name}: overridden by the config file")).collect()
+    let used = match settings.source("max-cluster-version") {
+        Source::Flag => "--max-cluster-version",
+        Source::Environment => "ETCD_MAX_CLUSTER_VERSION",
+        _ => "",
+    };
+    let unused = flags.chain(names).filter(|name| name != used);
+    unused.map(|name| format!("{name}: overridden by the config file")).collect()
 }
 
 /// Returns all errors that can be found without starting the member.

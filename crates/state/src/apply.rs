@@ -17,7 +17,7 @@ use pintle_v2store::{Applied, UnixTime, WriteResult};
 use crate::auth::{Caller, PermissionCheck, SkippedChecks};
 use crate::reply::{Outcome, Reply};
 use crate::{
-    EntryId, Error, Lease, LeaseId, MemberId, Rejected, State, Version, txn_cost, v2_tree,
+    EntryId, Error, Lease, LeaseId, MemberId, Rejected, State, Version, Views, txn_cost, v2_tree,
 };
 
 /// The result of an entry.
@@ -136,7 +136,7 @@ impl State {
             return Ok(self.finish(entry, Reply::Nothing.into()));
         }
         let before = self.writer.revision();
-        let result = match self.check_alarms_and_permission(request) {
+        let result = match self.views.check_alarms_and_permission(request) {
             Ok(()) => self.dispatch(entry, request, reply_wanted)?,
             Err(rejected) => rejected.into(),
         };
@@ -193,31 +193,6 @@ impl State {
         ApplyResult { outcome, effect, revision: self.writer.revision(), needs_no_space_alarm }
     }
 
-    /// Checks a request against alarms and permissions, in this order: CORRUPT, NOSPACE, auth.
-    fn check_alarms_and_permission(&self, request: &InternalRaftRequest) -> Result<(), Rejected> {
-        let alarms = self.views.alarms.read();
-        if !alarms.is_empty() {
-            if alarms.is_active(AlarmType::Corrupt) && is_refused_when_corrupt(request) {
-                return Err(Rejected::Corrupt);
-            }
-            if alarms.is_active(AlarmType::Nospace) && is_refused_when_full(request) {
-                return Err(Rejected::NoSpace);
-            }
-        }
-        drop(alarms);
-        let auth = self.views.auth.read();
-        if !auth.is_enabled() {
-            return Ok(());
-        }
-        let leases = self.views.leases.read();
-        let caller = match &request.header {
-            Some(header) => Caller { username: &header.username, revision: header.auth_revision },
-            None => Caller::default(),
-        };
-        let skipped = SkippedChecks::for_cluster_version(self.views.members.cluster_version());
-        PermissionCheck { auth: &auth, leases: &leases, caller, skipped }.check_request(request)
-    }
-
     /// Executes the first request that is set, in etcd's order.
     fn dispatch(
         &mut self,
@@ -254,6 +229,36 @@ impl State {
         } else {
             self.auth(entry, request)
         }
+    }
+}
+
+impl Views {
+    /// Checks a request against alarms and permissions, in this order: CORRUPT, NOSPACE, auth.
+    pub fn check_alarms_and_permission(
+        &self,
+        request: &InternalRaftRequest,
+    ) -> Result<(), Rejected> {
+        let alarms = self.alarms.read();
+        if !alarms.is_empty() {
+            if alarms.is_active(AlarmType::Corrupt) && is_refused_when_corrupt(request) {
+                return Err(Rejected::Corrupt);
+            }
+            if alarms.is_active(AlarmType::Nospace) && is_refused_when_full(request) {
+                return Err(Rejected::NoSpace);
+            }
+        }
+        drop(alarms);
+        let auth = self.auth.read();
+        if !auth.is_enabled() {
+            return Ok(());
+        }
+        let leases = self.leases.read();
+        let caller = match &request.header {
+            Some(header) => Caller { username: &header.username, revision: header.auth_revision },
+            None => Caller::default(),
+        };
+        let skipped = SkippedChecks::for_cluster_version(self.members.cluster_version());
+        PermissionCheck { auth: &auth, leases: &leases, caller, skipped }.check_request(request)
     }
 }
 

@@ -16,8 +16,8 @@ use crate::Rejected;
 pub use permission_check::RequiredPermission;
 pub(crate) use permission_check::{PermissionCheck, SkippedChecks};
 pub(crate) use plaintext_password::PasswordSalt;
-pub use store::MAX_NAME_BYTES;
 pub(crate) use store::{AuthStore, Caller, ChangeResult};
+pub use store::{MAX_NAME_BYTES, check_granted_permission};
 
 /// The authenticated user of a request, from a token or a client certificate. The default value (no
 /// name, revision 0) means that the request is not authenticated.

@@ -50,7 +50,7 @@ mod version;
 
 pub use alarm::Alarms;
 pub use apply::{ApplyResult, ConfChangeResult, Effect};
-pub use auth::{Auth, AuthInfo, MAX_NAME_BYTES, RequiredPermission};
+pub use auth::{Auth, AuthInfo, MAX_NAME_BYTES, RequiredPermission, check_granted_permission};
 pub use error::{Error, Rejected};
 pub use ids::{LeaseId, MemberId};
 pub use image::{Image, SnapshotInfo};
@@ -63,7 +63,7 @@ pub use members::{
 pub use offline::{
     StoredSummary, initial_snapshot_data, initial_snapshot_data_with_keys,
     recorded_cluster_version, recorded_storage_version, remove_members, replace_members,
-    set_storage_version, storage_version, stored_applied, stored_summary,
+    set_storage_version, storage_version, stored_applied, stored_member_ids, stored_summary,
 };
 pub use quota::{QuotaBytes, lease_cost, put_cost, txn_cost};
 pub use reply::{

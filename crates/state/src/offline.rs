@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::ops::Bound;
 
-use pintle_mvcc::{Backend, Bucket, CompactJob};
+use pintle_mvcc::{Backend, Bucket, CompactJob, CompactionProgress};
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::AlarmMember;
 use pintle_proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
@@ -12,6 +12,9 @@ use pintle_v2store::{DEFAULT_HISTORY_LEN, Store, UnixTime};
 use crate::members::cluster_files;
 use crate::schema::{self, keys};
 use crate::{Effect, EntryId, EntryRequest, Error, Member, MemberChange, State, V2Tree, Version};
+
+/// The number of records that a compaction handles between two looks at the size of the changes.
+const COMPACTION_STEP: usize = 10_000;
 
 /// The state in a db file, as far as it can be read without loading the keys.
 #[derive(Debug, Clone)]
@@ -47,6 +50,13 @@ pub fn stored_summary(backend: &Backend) -> Result<StoredSummary, Error> {
         is_auth_enabled: auth.is_some_and(|value| schema::read_auth_enabled(&value)),
         downgrade_target: downgrade.filter(|it| it.enabled).map(|it| it.target_version),
     })
+}
+
+/// Returns the ids of the members in a db file.
+pub fn stored_member_ids(backend: &Backend) -> Result<Vec<u64>, Error> {
+    let records = backend.range(Bucket::Members, Bound::Unbounded, Bound::Unbounded, usize::MAX);
+    let records = records.map_err(pintle_mvcc::Error::from)?;
+    records.iter().map(|(key, value)| Ok(schema::read_member(key, value)?.id.0)).collect()
 }
 
 /// Returns the cluster version that is recorded in a db file.
@@ -135,6 +145,32 @@ impl State {
             EntryRequest::Empty => self.apply_empty(at),
         }
         Ok(None)
+    }
+
+    /// Carries out a compaction of a replay, and commits it so that its pages are used again. The
+    /// db file would otherwise get all that the replay writes, and exceed the quota.
+    pub fn run_compaction(
+        &mut self,
+        job: &mut CompactJob,
+        buffer_bytes: usize,
+    ) -> Result<(), Error> {
+        // It never has to wait: there are no readers, and all earlier ones are done.
+        while job.step(COMPACTION_STEP)? == CompactionProgress::More {
+            self.commit_if_full(buffer_bytes)?;
+        }
+        self.commit()
+    }
+
+    /// Commits the applied entries to the db file if their changes have reached this size.
+    pub fn commit_if_full(&mut self, buffer_bytes: usize) -> Result<(), Error> {
+        if self.views.backend.pending().bytes >= buffer_bytes { self.commit() } else { Ok(()) }
+    }
+
+    /// Commits the applied entries to the db file, on this thread.
+    pub fn commit(&mut self) -> Result<(), Error> {
+        self.seal();
+        self.views.backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
+        Ok(())
     }
 }
 

@@ -174,11 +174,18 @@ impl Views {
         self.backend.pending().bytes as u64
     }
 
-    /// Returns the storage version in the db file.
+    /// Returns the storage version of the db file. A lower version counts only once it is
+    /// committed, because operators then start an older etcd on the file.
     pub fn storage_version(&self) -> Result<Option<Version>, Error> {
-        let field = self.backend.get(Bucket::Meta, keys::STORAGE_VERSION);
-        let field = field.map_err(pintle_mvcc::Error::from)?;
-        Ok(field.and_then(|value| schema::read_storage_version(&value)))
+        let read = || {
+            let newest = self.backend.get(Bucket::Meta, keys::STORAGE_VERSION)?;
+            let committed = match self.backend.snapshot().bucket(Bucket::Meta.name())? {
+                Some(bucket) => bucket.get(keys::STORAGE_VERSION)?,
+                None => None,
+            };
+            Ok::<_, pintle_mvcc::Error>([newest, committed])
+        };
+        Ok(read()?.iter().flatten().filter_map(|it| schema::read_storage_version(it)).max())
     }
 }
 
@@ -267,10 +274,10 @@ impl State {
         self.applied
     }
 
-    /// Sets the term of the last applied entry, if the db file has none: etcd before 3.5 did not
-    /// store it. The caller takes it from the log.
-    pub fn set_missing_applied_term(&mut self, term: u64) {
-        if self.applied.term == 0 {
+    /// Sets the term of the last applied entry, which the caller takes from the log; 0 is unknown.
+    /// etcd before 3.5 stores only the index, so the db file has no term or an outdated one.
+    pub fn set_applied_term(&mut self, term: u64) {
+        if term > 0 {
             self.applied.term = term;
         }
     }

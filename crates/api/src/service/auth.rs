@@ -81,10 +81,10 @@ pub(super) async fn role_grant_permission(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let request: pb::AuthRoleGrantPermissionRequest = decode(request)?;
-    if request.perm.is_none() {
-        // etcd 3.4.23 stops at such an entry. These are the errors of applying it.
+    if let Err(rejected) = pintle_state::check_granted_permission(request.perm.as_ref()) {
+        // etcd 3.4.23 stops at such an entry, or accepts it. These are the errors of applying it.
         services.authorizer.require_admin(&caller).await?;
-        return Err(error::from_rejected(Rejected::PermissionNotGiven));
+        return Err(error::from_rejected(rejected));
     }
     let auth_role_grant_permission = Some(Box::new(request));
     let proposal = InternalRaftRequest { auth_role_grant_permission, ..Default::default() };

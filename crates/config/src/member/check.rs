@@ -5,7 +5,10 @@
 use pintle_goformat::GoDuration;
 use pintle_net::{check_advertised, check_bindable};
 
-use super::{PROGRESS_INTERVAL_MIN, advertised_client_urls, backups, healing, initial_cluster};
+use super::{
+    PROGRESS_INTERVAL_MIN, advertised_client_urls, backups, healing, initial_cluster,
+    max_cluster_version,
+};
 use crate::options::{Finding, OPTIONS, Settings, Source, Value, ValueKind, advice};
 
 /// Errors and warnings found in the options.
@@ -117,6 +120,7 @@ const CHECKS: &[Check] = &[
     Check::Warning(default_name),
     Check::Problem(&["tls-min-version", "tls-max-version", "cipher-suites"], tls_versions),
     Check::Problem(&["max-learners"], max_learners),
+    Check::Problem(&[max_cluster_version::NAME], max_cluster_version::problem),
     Check::Problem(&["rejoin-delay"], |settings| negative(settings, "rejoin-delay")),
     Check::Problem(&["v2-history"], v2_history),
     Check::Problem(&["disk-stall-timeout"], |settings| negative(settings, "disk-stall-timeout")),

@@ -309,6 +309,8 @@ fn parse_value(
             let items = items.iter().map(|item| Some(item.as_str()?.to_owned()));
             Value::List(items.collect::<Option<_>>().ok_or_else(wrong)?)
         }
+        // YAML reads `3.6` as a number.
+        _ if row.name == "max-cluster-version" && json.is_number() => Value::Text(json.to_string()),
         // Words are checked later with the other options, to report errors in etcd's order.
         ValueKind::OneOf(_) | ValueKind::SomeOf(_) | ValueKind::Text => {
             Value::Text(json.as_str().ok_or_else(wrong)?.to_owned())

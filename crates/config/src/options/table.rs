@@ -570,6 +570,12 @@ pub const OPTIONS: &[OptionRow] = &[
         "Close --listen-metrics-urls when the member has found its cluster.",
     ),
     extension(
+        "max-cluster-version",
+        TEXT,
+        "",
+        "Highest cluster version, from 3.4 to 3.7, so that this version of etcd can return.",
+    ),
+    extension(
         "leader-priority",
         INT,
         "0",

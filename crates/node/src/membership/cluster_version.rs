@@ -32,17 +32,30 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The lowest version that a member with the v2 API reports.
 const MIN_REPORTED_VERSION: Version = Version::new(3, 4);
 
+/// The lowest version whose etcd can read the log after a downgrade.
+const MIN_DOWNGRADE_TARGET: Version = Version::new(3, 5);
+
 /// Returns the server version that this member reports to the others.
 ///
-/// With the v2 API, it is the cluster version. As the cluster version never exceeds the oldest
-/// server version, no leader raises it, and the cluster remains open to the members that it has.
-/// A version above 3.5 would keep etcd 3.5 out, and invite members that stop at v2 requests.
-fn reported_version(enable_v2: bool, cluster_version: Option<Version>) -> Version {
-    if !enable_v2 {
-        return SERVER_VERSION.parse().unwrap_or(MAX_VERSION);
+/// The cluster version never exceeds the oldest server version, so a member holds it by reporting
+/// `--max-cluster-version`. If the cluster is higher already, the member reports that version, or
+/// the leader would refuse a downgrade.
+///
+/// The v2 API holds the version that the cluster has. A version above 3.5 would keep etcd 3.5 out,
+/// and invite members that stop at v2 requests.
+fn reported_version(
+    max_cluster_version: Option<Version>,
+    enable_v2: bool,
+    cluster_version: Option<Version>,
+) -> Version {
+    let known = version_compat::known_cluster_version(cluster_version);
+    match max_cluster_version {
+        Some(max) => known.map_or(max, |version| version.clamp(max, MAX_VERSION)),
+        None if enable_v2 => {
+            known.map_or(LAST_V2_VERSION, |it| it.clamp(MIN_REPORTED_VERSION, MAX_VERSION))
+        }
+        None => SERVER_VERSION.parse().unwrap_or(MAX_VERSION),
     }
-    version_compat::known_cluster_version(cluster_version)
-        .map_or(LAST_V2_VERSION, |version| version.clamp(MIN_REPORTED_VERSION, MAX_VERSION))
 }
 
 /// The oldest server version among the members that could be asked.
@@ -142,10 +155,36 @@ impl<'a> Versions<'a> {
     /// [`Versions::server`].
     pub fn reported(self) -> PeerVersion {
         let v2_enabled = self.context.v2_members.is_enabled;
-        let server = reported_version(v2_enabled, self.driver.views().members.cluster_version());
+        let server = self.reported_server();
         let cluster = self.cluster();
         let cluster = if cluster.is_empty() { "not_decided".to_owned() } else { cluster };
         PeerVersion { server: server.to_string(), cluster, v2_enabled: Some(v2_enabled) }
+    }
+
+    fn reported_server(self) -> Version {
+        let Context { limits, v2_members, .. } = self.context;
+        let cluster_version = self.driver.views().members.cluster_version();
+        reported_version(limits.max_cluster_version, v2_members.is_enabled, cluster_version)
+    }
+
+    /// Logs a warning if `--max-cluster-version` has come too late.
+    pub(crate) fn warn_if_above_max(self) {
+        let Some(max) = self.context.limits.max_cluster_version else { return };
+        let cluster_version = self.driver.views().members.cluster_version();
+        let Some(version) = cluster_version.filter(|it| it.to_minor() > max) else { return };
+        let remedy = match previous_minor(version).filter(|_| max >= MIN_DOWNGRADE_TARGET) {
+            Some(target) => format!(
+                "while all members run, lower it with `pintle downgrade enable {}`",
+                major_minor(target)
+            ),
+            None => "only a snapshot leads back: see docs/start/takeover.md".to_owned(),
+        };
+        tracing::warn!(
+            "cluster-version" = major_minor(version),
+            "max-cluster-version" = major_minor(max),
+            remedy,
+            "the cluster version is above --max-cluster-version, so that etcd cannot return"
+        );
     }
 
     /// Validates, enables or cancels a downgrade. Returns the current cluster version.
@@ -183,7 +222,10 @@ impl<'a> Versions<'a> {
     async fn check_target(self, target: Version) -> Result<(), Error> {
         self.driver.read_barrier().await?;
         let cluster_version = self.require_cluster_version()?;
-        if Some(target) != previous_minor(cluster_version) {
+        // Members that report 3.5 would let it pass, and then no older etcd could start.
+        let is_too_low =
+            self.context.limits.max_cluster_version.is_some() && target < MIN_DOWNGRADE_TARGET;
+        if is_too_low || Some(target) != previous_minor(cluster_version) {
             return Err(Error::DowngradeTarget);
         }
         version_compat::check_downgrade(cluster_version)?;
@@ -231,13 +273,28 @@ impl<'a> Versions<'a> {
             ),
             Some(from) => tracing::info!(from, to, "updating cluster version using v3 API"),
         }
-        let set = ClusterVersionSetRequest { ver: next.to_string() };
-        let cluster_version_set = Some(Box::new(set));
-        self.driver
-            .propose(InternalRaftRequest { cluster_version_set, ..Default::default() })
-            .await?;
+        self.set_cluster_version(next).await?;
         tracing::info!("cluster-version" = to, "cluster version is updated");
         Ok(())
+    }
+
+    async fn set_cluster_version(self, version: Version) -> Result<(), Error> {
+        let set = ClusterVersionSetRequest { ver: version.to_string() };
+        let cluster_version_set = Some(Box::new(set));
+        let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
+        self.driver.propose(request).await.map(drop)
+    }
+
+    /// Writes a held version of 3.4 or 3.5 to the log again. After a restore, only the db file has
+    /// it, where these versions do not look. Only the leader calls this.
+    pub(crate) async fn repeat_held_version(self) -> Result<(), Error> {
+        let held = self.context.limits.max_cluster_version.filter(|max| *max <= LAST_V2_VERSION);
+        let Some(held) = held else { return Ok(()) };
+        self.driver.read_barrier().await?;
+        match self.driver.views().members.cluster_version() == Some(held) {
+            true => self.set_cluster_version(held).await,
+            false => Ok(()),
+        }
     }
 
     /// Like [`Self::update_cluster_version`], before the leader serves. If the cluster has a
@@ -309,9 +366,7 @@ impl<'a> Versions<'a> {
 
     /// Returns the server versions of all members that answer, and whether all did.
     async fn server_versions(self) -> (Vec<Version>, bool) {
-        let cluster_version = self.driver.views().members.cluster_version();
-        let mut versions =
-            vec![reported_version(self.context.v2_members.is_enabled, cluster_version)];
+        let mut versions = vec![self.reported_server()];
         let mut all = true;
         for (Member { id, .. }, request) in self.request_versions() {
             let response = match request {
@@ -426,6 +481,21 @@ mod tests {
     }
 
     #[test]
+    fn a_maximum_lets_the_version_rise_to_it_and_never_lowers_it() {
+        for (cluster_version, next) in [
+            (None, Some(at(5))),
+            (Some(at(2)), Some(at(5))),
+            (Some(at(5)), None),
+            (Some(at(7)), None),
+        ] {
+            let oldest = all(reported_version(Some(at(5)), false, cluster_version));
+            assert_eq!(next_cluster_version(cluster_version, oldest, &downgrade("")), next);
+        }
+        let oldest = all(reported_version(Some(at(5)), false, Some(at(7))));
+        assert_eq!(next_cluster_version(Some(at(7)), oldest, &downgrade("3.6.0")), Some(at(6)));
+    }
+
+    #[test]
     fn a_member_with_the_v2_api_reports_the_cluster_version() {
         for (cluster_version, reported) in [
             (None, at(5)),
@@ -437,8 +507,12 @@ mod tests {
             (Some(at(7)), at(7)),
             (Some(at(8)), at(7)),
         ] {
-            assert_eq!(reported_version(true, cluster_version), reported, "{cluster_version:?}");
-            assert_eq!(reported_version(false, cluster_version).to_string(), SERVER_VERSION);
+            assert_eq!(
+                reported_version(None, true, cluster_version),
+                reported,
+                "{cluster_version:?}"
+            );
+            assert_eq!(reported_version(None, false, cluster_version).to_string(), SERVER_VERSION);
         }
     }
 }

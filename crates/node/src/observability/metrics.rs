@@ -114,6 +114,7 @@ metrics! {
     server_id: IntGaugeVec = gauges("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.", &["server_id"]);
     features: IntGaugeVec = gauges("etcd_server_feature_enabled", "Whether or not a feature is enabled. 1 is enabled, 0 is not.", &["name", "stage"]);
     cluster_version: IntGaugeVec = gauges("etcd_cluster_version", "Which version is running. 1 for 'cluster_version' label with current cluster version", &["cluster_version"]);
+    max_cluster_version: IntGaugeVec = gauges("pintle_max_cluster_version", "1 for the 'version' label with the value of --max-cluster-version.", &["version"]);
     known_peers: IntGaugeVec = gauges("etcd_network_known_peers", "The current number of known peers.", &["Local", "Remote"]);
     alarms: IntGaugeVec = gauges("etcd_debugging_server_alarms", "Alarms for every member in cluster. 1 for 'server_id' label with current ID. 2 for 'alarm_type' label with type of this alarm", &["server_id", "alarm_type"]);
     promotions_refused: IntCounterVec = counters("etcd_server_learner_promote_failures", "The total number of failed learner promotions (likely learner not ready) while this member is leader.", &["Reason"]);

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pintle_state::Version;
+
 /// The options of raft and its log.
 #[derive(Debug, Clone, Copy)]
 pub struct RaftOptions {
@@ -15,6 +17,8 @@ pub struct RaftOptions {
     pub pre_vote: bool,
     /// `--leader-priority`.
     pub leader_priority: i64,
+    /// `--max-cluster-version`.
+    pub max_cluster_version: Option<Version>,
     /// `--strict-reconfig-check`.
     pub strict_reconfig_check: bool,
     /// `--snapshot-count`.
@@ -37,6 +41,7 @@ impl Default for RaftOptions {
             initial_election_tick_advance: true,
             pre_vote: true,
             leader_priority: 0,
+            max_cluster_version: None,
             strict_reconfig_check: true,
             snapshot_count: 10_000,
             catchup_entries: 5000,

@@ -196,7 +196,7 @@ impl ReceivedFile {
             )));
         }
         let Body::Snapshot { snapshot } = &mut message.body else { return Ok(state) };
-        state.set_missing_applied_term(snapshot.meta.id.term.0);
+        state.set_applied_term(snapshot.meta.id.term.0);
         let history_len = self.context.state_opener.v2_history_len();
         let replayed = member_list::received(snapshot, &state, cluster_id, history_len);
         member_list::complete(&mut state, replayed);

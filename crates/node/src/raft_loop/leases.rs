@@ -198,7 +198,7 @@ impl RaftLoop {
         let auth = &self.parts.state.views().auth;
         auth.is_enabled().then(|| RequestHeader {
             username: "root".to_owned(),
-            auth_revision: auth.revision(),
+            auth_revision: crate::wire::version_compat::ANY_AUTH_REVISION,
             ..RequestHeader::default()
         })
     }

@@ -54,6 +54,9 @@ impl Status<'_> {
             let version = major_minor(version);
             metrics.cluster_version.with_label_values(&[version.as_str()]).set(1);
         }
+        if let Some(max) = self.context.limits.max_cluster_version {
+            metrics.max_cluster_version.with_label_values(&[major_minor(max).as_str()]).set(1);
+        }
         metrics.known_peers.reset();
         for member in views.members.list() {
             let remote = member.id.to_string();

@@ -8,8 +8,9 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::request_op::Request as Op;
-use pintle_proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest, compare};
+use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RequestOp, TxnRequest, compare};
 use pintle_state::{Version, may_have_members_older_than};
 
 use crate::Error;
@@ -24,6 +25,14 @@ const AUTH_STATUS: Version = Version::new(3, 5);
 const LEARNER_SUPPORT: Version = Version::new(3, 4);
 /// First version with nested transactions, and with comparisons of ranges and leases.
 const NESTED_TXNS: Version = Version::new(3, 3);
+/// First version that tolerates the activation of an alarm of any type.
+const UNKNOWN_ALARMS: Version = Version::new(3, 6);
+/// First version that checks a request on all members as on the one whose client waits.
+const CHECKS_ON_ALL_MEMBERS: Version = Version::new(3, 7);
+
+/// The auth revision for a revoke by an administrator, which is never outdated. Before 3.4.27 and
+/// 3.5.10, etcd skips the revoke if any user or role has changed since the revision in its header.
+pub(crate) const ANY_AUTH_REVISION: u64 = u64::MAX;
 
 /// Oldest version of members that pintle can share a cluster with. Older ones cannot read a db file
 /// without a stored free list, which pintle would send them as a snapshot.
@@ -45,6 +54,16 @@ pub(crate) fn logs_plain_passwords(cluster_version: Option<Version>) -> bool {
     may_have_members_older_than(cluster_version, V3_MEMBERSHIP_REQUESTS)
 }
 
+/// Returns whether a member may execute a request that the others reject.
+pub(crate) fn skips_checks(cluster_version: Option<Version>) -> bool {
+    may_have_members_older_than(cluster_version, CHECKS_ON_ALL_MEMBERS)
+}
+
+/// Returns whether all members know transactions in transactions.
+pub(crate) fn knows_nested_txns(cluster_version: Option<Version>) -> bool {
+    !may_have_members_older_than(cluster_version, NESTED_TXNS)
+}
+
 /// Encodes a request in the format of the cluster version. Returns an error if that does not
 /// support the request.
 pub(crate) fn encode(
@@ -61,13 +80,12 @@ pub(crate) fn encode(
         None if request.put.is_some() => None,
         None => cluster_version(),
     };
-    let v2 = match known_cluster_version(oldest) {
-        Some(oldest) if oldest < V3_MEMBERSHIP_REQUESTS => {
-            check_supported(request, oldest)?;
-            pintle_state::to_v2_request(request)
-        }
-        _ => None,
-    };
+    let oldest = known_cluster_version(oldest);
+    if let Some(oldest) = oldest.filter(|oldest| *oldest < UNKNOWN_ALARMS) {
+        check_supported(request, oldest)?;
+    }
+    let needs_v2_form = oldest.is_some_and(|oldest| oldest < V3_MEMBERSHIP_REQUESTS);
+    let v2 = if needs_v2_form { pintle_state::to_v2_request(request) } else { None };
     let encoded = v2.map_or_else(|| request.encode_to_vec(), |request| request.encode_to_vec());
     Ok(encoded.into())
 }
@@ -101,7 +119,15 @@ fn check_supported(request: &InternalRaftRequest, cluster_version: Version) -> R
         .auth_user_add
         .as_ref()
         .is_some_and(|add| add.options.as_ref().is_some_and(|options| options.no_password));
+    // etcd 3.4 would accept the empty password afterwards.
+    let only_hash =
+        request.auth_user_change_password.as_ref().is_some_and(|it| it.password.is_empty());
+    let unknown_alarm = request.alarm.is_some_and(|alarm| {
+        alarm.action() == AlarmAction::Activate && alarm.alarm() == AlarmType::None
+    });
     let new = [
+        (unknown_alarm, "an alarm other than NOSPACE and CORRUPT", UNKNOWN_ALARMS),
+        (only_hash, "a change to an empty or hashed password", V3_MEMBERSHIP_REQUESTS),
         (request.downgrade_info_set.is_some(), "a downgrade", V3_MEMBERSHIP_REQUESTS),
         (request.lease_checkpoint.is_some(), "a checkpoint of leases", LEARNER_SUPPORT),
         (request.auth_status.is_some(), "the status of auth", AUTH_STATUS),

@@ -226,10 +226,7 @@ impl AuthStore {
         name: &str,
         permission: Option<&Permission>,
     ) -> ChangeResult {
-        let permission = permission.ok_or(Rejected::PermissionNotGiven)?;
-        if !is_valid_range(&permission.key, &permission.range_end) {
-            return Err(Rejected::InvalidAuthManagement);
-        }
+        let permission = check_granted_permission(permission)?;
         let mut role = self.role(name).ok_or(Rejected::RoleNotFound)?.clone();
         let granted = &mut role.key_permission;
         // As in etcd, only the first permission with this start key is updated.
@@ -396,6 +393,15 @@ fn password_hash(
     let decoded = decode_base64(hashed_password.as_bytes(), Alphabet::Standard, true, &mut hash);
     decoded.map_err(|_| Rejected::NoPasswordUser)?;
     Ok(hash.into())
+}
+
+/// Returns the permission of a grant, if it is given and has a valid range.
+pub fn check_granted_permission(permission: Option<&Permission>) -> Result<&Permission, Rejected> {
+    let permission = permission.ok_or(Rejected::PermissionNotGiven)?;
+    match is_valid_range(&permission.key, &permission.range_end) {
+        true => Ok(permission),
+        false => Err(Rejected::InvalidAuthManagement),
+    }
 }
 
 fn is_valid_range(key: &[u8], range_end: &[u8]) -> bool {

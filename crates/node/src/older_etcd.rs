@@ -1,0 +1,110 @@
+//! Keeps requests out of the log that an older etcd would apply differently.
+//!
+//! The guarantee: while the members have `--max-cluster-version`, that version of etcd can take the
+//! place of any member that serves, also after a kill. It then replays the end of the log, so the
+//! rules for mixed clusters hold although no etcd is running. `wire/version_compat.rs` has the
+//! formats of old versions, and the requests that they do not know.
+//!
+//! Old versions execute requests that 3.7.1 rejects when it applies them:
+//!
+//! * Up to 3.6, etcd drops the outermost ranges of a transaction unless its own client waits. It
+//!   then checks neither their revisions nor their permissions.
+//! * Up to 3.5, etcd checks no permission at all after it has applied an alarm.
+//! * Older patch releases skip some permissions in transactions, and the NOSPACE alarm in nested
+//!   ones.
+//!
+//! So alarms and permissions are checked before the proposal. If users or roles change after that,
+//! the auth revision in the request makes etcd reject it too, wherever it checks any permission.
+
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest};
+use pintle_state::{AuthInfo, OpReply, Reply, RequiredPermission, Views};
+
+use crate::driver::Driver;
+use crate::wire::version_compat::{self, ANY_AUTH_REVISION};
+use crate::{Error, Versions};
+
+/// Proposes a request in a form that has the same effect in each etcd that may apply it.
+pub(crate) async fn propose(
+    driver: &Driver,
+    request: InternalRaftRequest,
+) -> Result<(Reply, i64), Error> {
+    let is_held = driver.context.limits.max_cluster_version.is_some();
+    if request.txn.as_ref().is_some_and(version_compat::puts_a_deleted_key) {
+        if is_held {
+            return Err(Error::TxnHarmsReturningEtcd);
+        }
+        if let Some(member) = Box::pin(Versions::new(driver).find_possible_etcd()).await {
+            return Err(Error::TxnHarmsEtcd { member });
+        }
+    }
+    if is_held || version_compat::skips_checks(driver.views().members.cluster_version()) {
+        return Box::pin(propose_checked(driver, request)).await;
+    }
+    driver.propose(request).await
+}
+
+async fn propose_checked(
+    driver: &Driver,
+    mut request: InternalRaftRequest,
+) -> Result<(Reply, i64), Error> {
+    if !is_known_to_pass(&driver.views(), &request) {
+        // This member may not have applied the grant or the end of an alarm yet.
+        driver.read_barrier().await?;
+        driver.views().check_alarms_and_permission(&request)?;
+    }
+    exempt_revoke_of_admin(&driver.views(), &mut request);
+    let can_nest = version_compat::knows_nested_txns(driver.views().members.cluster_version());
+    let [in_success, in_failure] = match request.txn.as_mut().filter(|_| can_nest) {
+        Some(txn) => [&mut txn.success, &mut txn.failure].map(|ops| nest_ranges(ops)),
+        None => Default::default(),
+    };
+    let (mut reply, revision) = driver.propose(request).await?;
+    if let Reply::Txn(txn) = &mut reply {
+        let positions = if txn.succeeded { in_success } else { in_failure };
+        unnest_replies(&mut txn.responses, &positions);
+    }
+    Ok((reply, revision))
+}
+
+/// Returns whether no alarm and no permission stands in the way. A token from another member can be
+/// newer than the permissions here.
+fn is_known_to_pass(views: &Views, request: &InternalRaftRequest) -> bool {
+    let auth_revision = request.header.as_ref().map_or(0, |header| header.auth_revision);
+    auth_revision <= views.auth.revision() && views.check_alarms_and_permission(request).is_ok()
+}
+
+/// Makes an administrator's revoke of a lease independent of changes of other users.
+fn exempt_revoke_of_admin(views: &Views, request: &mut InternalRaftRequest) {
+    let (Some(_), Some(header)) = (&request.lease_revoke, &mut request.header) else { return };
+    let user =
+        AuthInfo { username: header.username.as_str().into(), revision: header.auth_revision };
+    if views.check_permission(&user, RequiredPermission::Admin).is_ok() {
+        header.auth_revision = ANY_AUTH_REVISION;
+    }
+}
+
+/// Moves each range that names a revision into a transaction of its own, where every etcd checks
+/// it. A check before the proposal could be overtaken by a compaction. Returns their positions.
+fn nest_ranges(ops: &mut [RequestOp]) -> Vec<usize> {
+    let mut positions = Vec::new();
+    for (position, op) in ops.iter_mut().enumerate() {
+        if matches!(&op.request, Some(Op::RequestRange(range)) if range.revision != 0) {
+            let success = vec![std::mem::take(op)];
+            op.request = Some(Op::RequestTxn(TxnRequest { success, ..TxnRequest::default() }));
+            positions.push(position);
+        }
+    }
+    positions
+}
+
+/// Gives the replies the form of the request before [`nest_ranges`].
+fn unnest_replies(replies: &mut [OpReply], positions: &[usize]) {
+    for &position in positions {
+        if let Some(OpReply::Txn(nested)) = replies.get_mut(position)
+            && let Some(range) = nested.responses.pop()
+        {
+            replies[position] = range;
+        }
+    }
+}
