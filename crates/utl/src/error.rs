@@ -44,6 +44,50 @@ pub enum Error {
     /// No new cluster is made from the directories of an old one.
     #[error(transparent)]
     Recover(#[from] RecoverError),
+    /// The log of etcd cannot be replayed.
+    #[error(transparent)]
+    Rehearsal(#[from] RehearsalError),
+}
+
+/// The reason why the log of etcd cannot be replayed on a snapshot.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RehearsalError {
+    /// The directory has no segment of a log.
+    #[error("{} has no log files: name etcd's directory member/wal with --wal-dir", .0.display())]
+    NoLog(PathBuf),
+    /// The log does not have all entries after the snapshot.
+    #[error(
+        "a part of the log after the snapshot (index {index}) is missing: {source}. etcd keeps \
+         only its newest log files, so save a new snapshot and replay it sooner. A copy of the log \
+         must have all files"
+    )]
+    LogMissing {
+        /// The log index of the snapshot.
+        index: u64,
+        /// The error that shows the gap.
+        source: pintle_wal::Error,
+    },
+    /// The log has another cluster id than the member with this name.
+    #[error("the log belongs to another cluster than {0}: check --wal-dir and --endpoints")]
+    ForeignLog(String),
+    /// The snapshot cannot be an earlier state of the member with this name.
+    #[error("the snapshot is of another cluster than {0}, or newer than its data: {1}")]
+    ForeignSnapshot(String, &'static str),
+    /// The copy of the snapshot cannot be kept in this directory, for this reason.
+    #[error(
+        "cannot keep a copy of the snapshot in {}: {reason}. Set TMPDIR to another directory",
+        .dir.display()
+    )]
+    Scratch {
+        /// The temporary directory.
+        dir: PathBuf,
+        /// The reason.
+        reason: String,
+    },
+    /// A call of a running member has failed. Has its name and the error.
+    #[error("cannot compare the result with {0}")]
+    NoAnswer(String),
 }
 
 /// The reason why no new cluster is made from the directories of an old one.

@@ -16,8 +16,9 @@
 //! it open; a replaced file keeps its owner and mode.
 //!
 //! Files in reading order: `snapshot_status`, `hash_kv`, `defragment`, `migrate`, `v2_backup`,
-//! `salvage`, `recover/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`, `key_usage`, `error`;
-//! `program`, `commands/`. The crate `restore` opens db files and writes new members.
+//! `salvage`, `recover/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`, `rehearsal/`,
+//! `key_usage`, `error`; `program`, `commands/`. The crate `restore` opens db files and writes new
+//! members.
 
 mod backups;
 mod check;
@@ -33,6 +34,7 @@ mod key_usage;
 mod migrate;
 mod program;
 mod recover;
+pub mod rehearsal;
 mod salvage;
 mod snapshot_status;
 mod takeover;
@@ -49,5 +51,5 @@ pub use migrate::migrate;
 pub use pintle_restore::{ChecksumVerifier, DbOpener, has_checksum};
 pub use program::{run, run_parsed, run_with, topics};
 pub use snapshot_status::{check_snapshot_pages, snapshot_status};
-pub use takeover::check_takeover;
+pub use takeover::{check_takeover, cluster_version};
 pub use v2_backup::{V2Backup, back_up_v2};

@@ -40,6 +40,13 @@ pub fn check_takeover(data_dir: &Path, wal_dir: Option<&Path>) -> Vec<Finding> {
     findings
 }
 
+/// Returns the cluster version in the db file of a stopped member, if it can be read.
+pub fn cluster_version(data_dir: &Path) -> Option<String> {
+    let opener = DbOpener { disk: Arc::new(RealDisk), lock_timeout: Some(Duration::ZERO) };
+    let image = opener.open_image(&MemberDir::of(data_dir).db()).ok()?;
+    Some(pintle_state::recorded_cluster_version(&image.backend).ok()??.to_string())
+}
+
 /// The findings of a start of pintle.
 struct TakenOver {
     /// Errors in the member list of the db file.

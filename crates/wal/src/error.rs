@@ -44,6 +44,9 @@ pub enum Error {
          current entry[Index: {index}, Term: {term}], len(ents): {len}"
     )]
     EntriesMissing { snapshot_index: u64, snapshot_term: u64, index: u64, term: u64, len: usize },
+    /// The log lacks entries that a reader needs, because the member has received a snapshot.
+    #[error("wal: entries before index {before} are missing")]
+    Gap { before: u64 },
     /// The snapshot record lacks a field that etcd requires.
     #[error("wal: snapshot record needs an index, a term and (above index 0) a conf state")]
     IncompleteSnapshot,

@@ -24,7 +24,7 @@
 //!
 //! Files in reading order: `record` (encoding), `decoder` (decoding), `replay` (the state that the
 //! records add up to), `stored_entries`, `segment`, `repair`, `wal` (create, open, append, cut),
-//! `next_segment`, `committed`, `snap`.
+//! `next_segment`, `committed`, `tail`, `snap`.
 
 mod committed;
 mod decoder;
@@ -36,6 +36,7 @@ mod replay;
 mod segment;
 pub mod snap;
 mod stored_entries;
+mod tail;
 mod wal;
 
 pub use committed::{Bookmark, CommittedEntries, CommittedRead, count_segments_from};
@@ -47,4 +48,5 @@ pub use repair::RepairedSegment;
 pub use replay::{LoadedLog, RecoveredLog, SnapshotId, read, read_from, read_until_damage};
 pub use segment::{UNFINISHED_FIRST_SEGMENT, is_log_file, is_segment, purge};
 pub use stored_entries::StoredEntries;
+pub use tail::read_after;
 pub use wal::{MustSync, Options, Wal};

@@ -89,3 +89,22 @@ fn nothing_is_read_from_too_long_a_log() {
     let read = CommittedRead { max_segments: 1, ..read_after(1) };
     assert!(read.run(&disk, dir()).unwrap().is_none());
 }
+
+#[test]
+fn a_read_after_any_index_has_all_committed_entries_or_fails() {
+    for seed in 0..60 {
+        let (disk, mut random) = (disk(seed), Random::new(seed));
+        let (terms, first) = write_random_log(&disk, &mut random);
+        for after in (0..terms.len() as u64).step_by(3) {
+            let log = pintle_wal::read_after(&disk, dir(), after);
+            assert_eq!(log.is_ok(), after + 1 >= first, "seed {seed}, after {after}");
+            let Ok(log) = log else { continue };
+            let entries = log.entries.up_to(log.hard_state.commit());
+            let found: Vec<_> = entries.read().map(|entry| entry.unwrap().term()).collect();
+            assert_eq!(found, terms[after as usize + 1..], "seed {seed}, after {after}");
+        }
+        disk.remove_file(&dir().join(&segments(&disk)[1])).unwrap();
+        let log = pintle_wal::read_after(&disk, dir(), 0);
+        assert!(matches!(log, Err(pintle_wal::Error::MissingSegment(_))), "seed {seed}");
+    }
+}
