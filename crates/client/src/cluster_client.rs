@@ -27,6 +27,8 @@ const LOGIN_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 pub struct ClusterClient {
     channel: Channel,
     login: Arc<Login>,
+    /// Other members, which issue the token if the endpoint is a learner.
+    login_channel: Option<Channel>,
     deadline: Option<Instant>,
     /// The time limit for each call if there is no deadline.
     call_timeout: Option<Duration>,
@@ -75,6 +77,7 @@ impl ClusterClient {
         Ok(ClusterClient {
             channel,
             login,
+            login_channel: None,
             deadline: None,
             call_timeout: None,
             requires_leader: false,
@@ -104,6 +107,10 @@ impl ClusterClient {
     pub async fn log_in(&self, time_limit: Duration) -> Result<(), Error> {
         let result = timeout(time_limit, self.metadata()).await.unwrap_or(Err(Error::Timeout));
         result.map(drop)
+    }
+
+    pub(crate) fn with_login_channel(self, channel: Channel) -> ClusterClient {
+        ClusterClient { login_channel: Some(channel), ..self }
     }
 
     /// Returns a client whose calls fail at this time.
@@ -252,7 +259,14 @@ impl ClusterClient {
         let User { name, password } = user.clone();
         let request = AuthenticateRequest { name, password }.encode_to_vec();
         let (path, metadata) = (AuthenticateRequest::PATH, Metadata::default());
-        match self.channel.unary(path, &metadata, &request, RetryPolicy::Repeatable).await {
+        let mut reply =
+            self.channel.unary(path, &metadata, &request, RetryPolicy::Repeatable).await;
+        if let Some(others) = &self.login_channel
+            && reply.as_ref().is_err_and(Error::is_from_learner)
+        {
+            reply = others.unary(path, &metadata, &request, RetryPolicy::Repeatable).await;
+        }
+        match reply {
             Ok(reply) => {
                 AuthenticateResponse::decode(reply).map(|reply| reply.token).map_err(Error::lost)
             }

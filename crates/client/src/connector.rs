@@ -16,10 +16,15 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// Returns a client for one endpoint, which connects at its first call.
+    /// Returns a client for one endpoint, which connects at its first call. A learner refuses
+    /// logins, so its client gets the token from the endpoints that are known at first.
     pub fn client_at(&self, endpoint: &str) -> Result<ClusterClient, Error> {
         let endpoints = vec![endpoint.to_owned()];
         let channel = Channel::new(ChannelOptions { endpoints, ..self.options.clone() })?;
-        ClusterClient::new(channel, self.user.clone(), self.token.as_deref())
+        let client = ClusterClient::new(channel, self.user.clone(), self.token.as_deref())?;
+        match self.user {
+            Some(_) => Ok(client.with_login_channel(Channel::new(self.options.clone())?)),
+            None => Ok(client),
+        }
     }
 }

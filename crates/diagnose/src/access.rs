@@ -24,6 +24,15 @@ pub(crate) struct Access {
     pub(crate) roles: Vec<String>,
 }
 
+impl Access {
+    /// Returns whether requests may come from users without the role `root`.
+    pub(crate) fn may_have_limited_users(&self) -> bool {
+        let is_limited = |(_, roles): &(String, Vec<String>)| roles.iter().all(|it| it != "root");
+        let users = self.users.as_ref().filter(|users| users.len() < MAX_USERS);
+        self.is_enabled != Some(false) && users.is_none_or(|users| users.iter().any(is_limited))
+    }
+}
+
 /// Reads users and roles.
 pub(crate) async fn examine(client: &ClusterClient) -> Option<Access> {
     let status = client.read(&AuthStatusRequest {});

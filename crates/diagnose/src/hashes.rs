@@ -130,7 +130,7 @@ pub(crate) fn compare(
     }
     let differs = |(state, sample): &(&EndpointState, Sample)| {
         let mut others = samples.iter().filter(|(_, other)| other.hash != sample.hash);
-        others.any(|(other, _)| !is_compacted || has_old_hashes(other) == has_old_hashes(state))
+        others.any(|(other, _)| !is_compacted || other.has_old_hashes() == state.has_old_hashes())
     };
     let hashes = list(|it| it.hash.into());
     Some(match samples.iter().any(differs) {
@@ -139,19 +139,19 @@ pub(crate) fn compare(
     })
 }
 
-/// Returns whether a member runs etcd before 3.4.34 or 3.5.16, which compact deletions differently.
-fn has_old_hashes(state: &EndpointState) -> bool {
-    let version = state.status.iter().flat_map(|status| status.version.split('.'));
-    let version: Vec<u32> = version.map_while(|part| part.parse().ok()).collect();
-    matches!(version[..], [3, 0..4, _] | [3, 4, 0..34] | [3, 5, 0..16])
-}
-
 /// Returns the finding of the comparison.
 pub(crate) fn finding(cluster: &Cluster) -> Option<Finding> {
     let not_compared = "the data of the members was not compared";
     Some(match cluster.comparison.as_ref()? {
         Comparison::Equal { members, revision } => {
-            Finding::info(format!("{members} members have the same keys at revision {revision}"))
+            let mut text = format!("{members} members have the same keys at revision {revision}");
+            let is_compared =
+                |id: u64| cluster.endpoints.iter().any(|it| it.member_id == Some(id) && it.works());
+            let ids = cluster.members().iter().map(|member| member.id);
+            if let Some(names) = cluster.names(ids.filter(|id| !is_compared(*id))) {
+                text += &format!(". The comparison has left out {names}");
+            }
+            Finding::info(text)
         }
         Comparison::Different(text) => {
             Finding::error(format!("the members have different data: {text}"), remedies::RECONCILE)

@@ -6,6 +6,7 @@
 //!
 //! The guarantee: there is an error if a member cannot read or write within the time limit, has
 //! lost its log, or has other keys than the rest. Writes and compactions of clients cause none.
+//! A warning names the members that cannot be asked, because they have no client URL of their own.
 //!
 //! The rules depend only on a [`Cluster`], so their tests need no server. A rule is a function that
 //! appends its findings; [`findings`] calls all of them.
@@ -24,9 +25,12 @@ mod prefixes;
 mod probe;
 mod remedies;
 mod storage;
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 pub mod v2_keys;
+mod versions;
+mod way_back;
 
 use std::collections::HashSet;
 
@@ -38,7 +42,7 @@ use pintle_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 use access::Access;
 pub use backups::MAX_BACKUP_OVERDUE_SECONDS;
 pub use metrics::Metrics;
-pub use probe::{Checks, EndpointState, Error, examine};
+pub use probe::{Checks, EndpointState, Error, examine, survey};
 
 /// Applies all rules.
 pub fn findings(cluster: &Cluster) -> Vec<Finding> {
@@ -53,6 +57,7 @@ pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     findings.extend(backups::find_absence(cluster));
     findings.extend(certificates::findings(cluster));
     findings.extend(access::findings(cluster));
+    findings.extend(way_back::findings(cluster));
     findings
 }
 
@@ -90,7 +95,9 @@ impl Cluster {
     fn new(mut endpoints: Vec<EndpointState>, now: i64) -> Cluster {
         let known = newest_members(&endpoints).to_vec();
         for state in endpoints.iter_mut().filter(|state| state.member_id.is_none()) {
-            let member = known.iter().find(|member| probe::has_url(member, &state.endpoint));
+            let is_its_url =
+                |it: &&Member| probe::has_url(&probe::own_urls(it, &known), &state.endpoint);
+            let member = known.iter().find(is_its_url);
             state.member_id = member.map(|member| member.id);
         }
         // Answers first, so that they are kept.
@@ -112,6 +119,20 @@ impl Cluster {
     /// Returns the members that answer, with their status.
     pub fn answering(&self) -> impl Iterator<Item = (&EndpointState, &StatusResponse)> {
         self.endpoints.iter().filter_map(|state| Some((state, state.status.as_ref()?)))
+    }
+
+    /// Returns whether a member was left out, because all its client URLs are also those of others.
+    fn was_not_asked(&self, member: &Member) -> bool {
+        !member.client_urls.is_empty()
+            && probe::own_urls(member, self.members()).is_empty()
+            && self.endpoints.iter().all(|state| state.member_id != Some(member.id))
+    }
+
+    /// Returns the names of these members, with commas; `None` if there is none.
+    fn names(&self, ids: impl Iterator<Item = u64>) -> Option<String> {
+        let mut names: Vec<_> = ids.map(|id| self.name(id)).collect();
+        names.sort();
+        (!names.is_empty()).then(|| names.join(", "))
     }
 
     /// Returns an endpoint with a quorum behind it.

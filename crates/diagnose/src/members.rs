@@ -28,6 +28,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     quorum(cluster, &mut findings);
     unreachable(cluster, &mut findings);
     member_list(cluster, &mut findings);
+    findings.extend(not_asked(cluster));
     findings.extend(cluster.members().iter().filter_map(|it| peer_url_mismatch(cluster, it)));
     different_lists(cluster, &mut findings);
     versions(cluster, &mut findings);
@@ -53,6 +54,8 @@ fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
     if count == 0 {
         return;
     }
+    let unasked = cluster.members().iter().filter(|it| !it.is_learner && cluster.was_not_asked(it));
+    let may_run = answering + unasked.count();
     let of_all = format!("{answering} of {count} voting members answer");
     let is_current_learner = |(state, status): (&EndpointState, &StatusResponse)| {
         status.leader != 0 && state.metrics.data_age().is_some_and(|age| age < MAX_DATA_AGE)
@@ -63,13 +66,13 @@ fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
     } else if cluster.working_endpoint().is_none() {
         let reason = cluster.endpoints.iter().find_map(|state| state.read.as_ref()?.as_ref().err());
         let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
-        let remedy = match answering < needed {
+        let remedy = match may_run < needed {
             true => remedies::REGAIN_QUORUM,
             false => "check the members' disks, and whether they reach each other's peer URLs",
         };
         let text = format!("the cluster is not available: {of_all}, {needed} are needed{reason}");
         findings.push(Finding::error(text, remedy));
-    } else if answering == needed && answering < count {
+    } else if may_run == needed && may_run < count {
         let text = format!("{of_all}, and all of them are needed");
         findings.push(Finding::warning(text, "start the missing members before you stop another"));
     } else if count == 2 {
@@ -185,7 +188,7 @@ fn data_age(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
 
 /// Finds members that have not joined yet, and those that clients cannot find.
 fn member_list(cluster: &Cluster, findings: &mut Vec<Finding>) {
-    for member in cluster.members() {
+    for member in cluster.members().iter().filter(|member| !cluster.was_not_asked(member)) {
         let (id, urls) = (member.id, member.peer_urls.join(","));
         if member.name.is_empty() {
             let text = format!("the member {id:x} ({urls}) was added but never started");
@@ -203,6 +206,14 @@ fn member_list(cluster: &Cluster, findings: &mut Vec<Finding>) {
             findings.push(Finding::warning(text, remedy));
         }
     }
+}
+
+fn not_asked(cluster: &Cluster) -> Option<Finding> {
+    let members = cluster.members().iter().filter(|member| cluster.was_not_asked(member));
+    let names = cluster.names(members.map(|member| member.id))?;
+    let text = format!("members without a client URL of their own were not examined: {names}");
+    let remedy = "run this command on their hosts too, or add their addresses to --endpoints";
+    Some(Finding::warning(text, remedy))
 }
 
 /// Returns whether a member is meant to be a learner.
@@ -283,7 +294,9 @@ fn different(a: &[Member], b: &[Member]) -> bool {
 }
 
 fn versions(cluster: &Cluster, findings: &mut Vec<Finding>) {
-    let versions = cluster.answering().map(|(state, status)| {
+    // In a trial, pintle runs beside an older etcd on purpose.
+    let compared = cluster.answering().filter(|(state, _)| state.max_cluster_version().is_none());
+    let versions = compared.map(|(state, status)| {
         let name = state.member_id.map(|id| cluster.name(id)).unwrap_or_default();
         (status.version.as_str(), name)
     });

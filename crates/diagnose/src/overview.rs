@@ -6,7 +6,7 @@ use pintle_goformat::human_bytes;
 use pintle_print::finding::Severity;
 use pintle_proto::etcdserverpb::{Member, StatusResponse};
 
-use crate::{Cluster, backups};
+use crate::{Cluster, backups, way_back};
 
 const NAME_WIDTH: usize = 16;
 const ADDRESS_WIDTH: usize = 23;
@@ -42,6 +42,9 @@ impl Cluster {
         text += &format!("\nLeader:  {}\n", self.describe_leader());
         text += &format!("Alarms:  {}\n", self.describe_alarms());
         text += &format!("Backup:  {}\n", backups::summary(self));
+        if let Some(lines) = way_back::summary(self) {
+            text += &format!("Return:  {}\n", lines.join("\n         "));
+        }
         let findings = crate::findings(self);
         if findings.iter().any(|finding| finding.severity != Severity::Info) {
             text += "\n`pintle diagnose` has warnings, and their remedies.\n";
@@ -60,7 +63,8 @@ impl Cluster {
         let address = member.client_urls.first().and_then(|url| url.split("://").last());
         let address = shorten(address.unwrap_or("-"), ADDRESS_WIDTH);
         let Some(status) = self.status_of(member) else {
-            return [name, address, "no answer".into(), "-".into(), "-".into()];
+            let role = if self.was_not_asked(member) { "not asked" } else { "no answer" };
+            return [name, address, role.into(), "-".into(), "-".into()];
         };
         let role = match self.leader() {
             _ if member.is_learner => "learner",

@@ -54,7 +54,7 @@ pub enum Error {
 #[derive(Debug, Clone, Default)]
 pub struct EndpointState {
     /// The endpoint: one of `--endpoints`, or a client URL from the member list.
-    pub(crate) endpoint: String,
+    pub endpoint: String,
     /// The member, if it is known.
     pub member_id: Option<u64>,
     /// The reason why there is no status.
@@ -121,21 +121,13 @@ struct Prober {
     clock: RealClock,
 }
 
-/// Asks all members. Those that do not answer delay each step by the time limits at most.
-pub async fn examine(
-    connector: &Connector,
-    command_timeout: Duration,
-    checks: Checks,
-) -> Result<Cluster, Error> {
-    let prober = Prober {
-        tls: connector.http_tls.clone(),
-        dial_timeout: connector.options.dial_timeout,
-        command_timeout,
-        clock: RealClock::new(),
-    };
-    let (endpoints, deadline) = (&connector.options.endpoints, || Instant::now() + command_timeout);
+/// Asks all members for their status, their member list and their metrics. Except for logins, this
+/// adds nothing to their logs.
+pub async fn survey(connector: &Connector, command_timeout: Duration) -> Result<Cluster, Error> {
+    let (prober, endpoints) =
+        (Prober::new(connector, command_timeout), &connector.options.endpoints);
     let target = |endpoint: &str| {
-        let client = connector.client_at(endpoint)?.with_deadline(deadline());
+        let client = connector.client_at(endpoint)?.with_deadline(Instant::now() + command_timeout);
         Ok::<_, CallError>((endpoint.to_owned(), client))
     };
     let mut probes = JoinSet::new();
@@ -151,25 +143,38 @@ pub async fn examine(
         }
         known.extend(state.member_id);
         for member in &state.members {
-            let is_given = endpoints.iter().any(|endpoint| has_url(member, endpoint));
-            if is_given || member.client_urls.is_empty() || !known.insert(member.id) {
+            let urls = own_urls(member, &state.members);
+            let is_given = endpoints.iter().any(|endpoint| has_url(&urls, endpoint));
+            if is_given || urls.is_empty() || !known.insert(member.id) {
                 continue;
             }
             let mut targets = Vec::new();
-            for url in &member.client_urls {
+            for url in &urls {
                 targets.push(target(url)?);
             }
             probes.spawn(prober.clone().probe(Some(member.id), targets));
         }
         states.push(state);
     }
-    let mut cluster = Cluster::new(states, unix_seconds(&prober.clock));
+    Ok(Cluster::new(states, unix_seconds(&prober.clock)))
+}
+
+/// Asks all members for all that the rules need. Those that do not answer delay each step by the
+/// time limits at most.
+pub async fn examine(
+    connector: &Connector,
+    command_timeout: Duration,
+    checks: Checks,
+) -> Result<Cluster, Error> {
+    let mut cluster = survey(connector, command_timeout).await?;
+    let prober = Prober::new(connector, command_timeout);
+    let deadline = || Instant::now() + command_timeout;
     cluster.peer_certificates = prober.peer_certificates(cluster.members()).await;
     cluster.client_certificate = prober.tls.client.as_ref().and_then(|tls| tls.certificate());
     probe_writes(&mut cluster, command_timeout).await;
     prober.probe_syncs(&mut cluster).await;
-    if let Some(endpoint) = cluster.working_endpoint() {
-        let (endpoint, client) = target(endpoint)?;
+    if let Some(endpoint) = cluster.working_endpoint().map(str::to_owned) {
+        let client = connector.client_at(&endpoint)?.with_deadline(deadline());
         add_shared_state(&mut cluster, &client, checks.keys).await;
         if checks.keys {
             cluster.v2_key_count =
@@ -260,10 +265,18 @@ async fn add_shared_state(cluster: &mut Cluster, client: &ClusterClient, with_ke
     cluster.key_usage = keys;
 }
 
-/// Returns whether an endpoint is one of the member's client URLs, with or without the scheme.
-pub(crate) fn has_url(member: &Member, endpoint: &str) -> bool {
+/// Returns the client URLs that only this member advertises. A URL that several members have, such
+/// as one on loopback or that of a balancer, can lead to any of them.
+pub(crate) fn own_urls(member: &Member, members: &[Member]) -> Vec<String> {
+    let others = || members.iter().filter(|other| other.id != member.id);
+    let is_own = |url: &&String| others().all(|other| !has_url(&other.client_urls, url));
+    member.client_urls.iter().filter(is_own).cloned().collect()
+}
+
+/// Returns whether an endpoint is one of the URLs, with or without the scheme.
+pub(crate) fn has_url(urls: &[String], endpoint: &str) -> bool {
     let address = |url: &str| pintle_client::endpoint_url(url).map(|url| url.address());
-    member.client_urls.iter().any(|url| address(url) == address(endpoint))
+    urls.iter().any(|url| address(url) == address(endpoint))
 }
 
 fn unix_seconds(clock: &RealClock) -> i64 {
@@ -271,6 +284,15 @@ fn unix_seconds(clock: &RealClock) -> i64 {
 }
 
 impl Prober {
+    fn new(connector: &Connector, command_timeout: Duration) -> Self {
+        Self {
+            tls: connector.http_tls.clone(),
+            dial_timeout: connector.options.dial_timeout,
+            command_timeout,
+            clock: RealClock::new(),
+        }
+    }
+
     /// Returns the replies of the first of several endpoints of a member that works, or else the
     /// error of the first one.
     async fn probe(

@@ -169,6 +169,14 @@ fn space(
     }
 }
 
+/// Returns whether etcd may find its quota full. It counts the whole file, and needs up to half as
+/// much space again for values of about 2 kB.
+pub(crate) fn may_not_fit_etcd(state: &EndpointState, status: &StatusResponse) -> bool {
+    let Space { size, in_use, quota, .. } = Space::new(state, status);
+    let has_quota = quota > 0 && status.db_size_quota >= 0;
+    has_quota && size.max(in_use + in_use / 2) >= quota
+}
+
 /// Returns the main facts about a member.
 fn summary(cluster: &Cluster, state: &EndpointState, status: &StatusResponse) -> Finding {
     let mut facts = vec![format!("version {}", status.version)];

@@ -1,5 +1,7 @@
 //! The findings of recorded replies.
 
+mod takeover;
+
 use std::time::Duration;
 
 use pintle_print::finding::{Finding, Severity};
@@ -195,13 +197,7 @@ fn finds_endpoints_that_lead_elsewhere() {
         state.members[1].client_urls = state.members[0].client_urls.clone();
     }
     let texts: Vec<_> = problems(endpoints).into_iter().map(|finding| finding.text).collect();
-    assert_eq!(
-        texts,
-        [
-            "2 of 3 voting members answer, and all of them are needed",
-            "m2 cannot be examined: its client URL is \"http://10.0.0.1:2379\"",
-        ]
-    );
+    assert_eq!(texts, ["members without a client URL of their own were not examined: m2"]);
 }
 
 #[test]

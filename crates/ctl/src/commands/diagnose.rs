@@ -59,16 +59,19 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 pub(super) async fn examine(context: &mut Context, checks: Checks) -> Result<Cluster, Error> {
     let connector = context.connector().await?;
     let timeout = context.flags().duration("command-timeout").to_std();
-    let mut cluster = pintle_diagnose::examine(&connector, timeout, checks).await.map_err(
-        |error| match error {
-            pintle_diagnose::Error::Login(text) => {
-                Error::bad_connection(format!("{text}; check --user and --password"))
-            }
-            pintle_diagnose::Error::Client(error) => Error::bad_connection(error.to_string()),
-        },
-    )?;
+    let mut cluster =
+        pintle_diagnose::examine(&connector, timeout, checks).await.map_err(not_examined)?;
     cluster.has_endpoints_variable = context.variable("ETCDCTL_ENDPOINTS").is_some();
     Ok(cluster)
+}
+
+pub(super) fn not_examined(error: pintle_diagnose::Error) -> Error {
+    match error {
+        pintle_diagnose::Error::Login(text) => {
+            Error::bad_connection(format!("{text}; check --user and --password"))
+        }
+        pintle_diagnose::Error::Client(error) => Error::bad_connection(error.to_string()),
+    }
 }
 
 /// Returns the directories of the flags.

@@ -1,11 +1,19 @@
-//! The options of a member that runs already, from the file in which they are.
+//! The options of a member that runs already, from its process or from a file.
+//!
+//! Only systemd knows what a unit amounts to, so a unit with more than plain flags gets the advice
+//! to name the process.
 
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use pintle_cli::program::shell_words;
-use pintle_print::finding::Finding;
+use pintle_print::finding::{Finding, Severity};
 
 use crate::Error;
 
@@ -20,27 +28,118 @@ enum Options {
     Flags(Vec<String>),
 }
 
-/// Lets the server check the options in a file, without starting it.
+const REFUSED: &str = "option refused";
+/// The way to check all options, however they reach etcd.
+const USE_PROCESS: &str = "while etcd runs, use --flags-from=/proc/$(pidof etcd)";
+
+/// Lets the server check the options of a process or in a file, without starting it.
 pub(super) fn check(path: &Path) -> Result<Vec<Finding>, Error> {
-    let failed = |error: std::io::Error| {
+    let findings = if path.is_dir() { check_process(path) } else { check_file(path) };
+    findings.map_err(|error| {
         let (path, error) = (path.display(), pintle_goformat::os_error_text(&error));
         Error::failed(format!("cannot check the options in {path}: {error}"))
-    };
-    let text = std::fs::read(path).map_err(failed)?;
+    })
+}
+
+/// Checks the arguments and the variables with which a process was started.
+fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
+    let not_etcd = || io::Error::other(format!("this is no process of etcd; {USE_PROCESS}"));
+    if !dir.join("environ").exists() {
+        return Err(not_etcd());
+    }
+    let (arguments, variables) = (fs::read(dir.join("cmdline"))?, fs::read(dir.join("environ"))?);
+    let mut arguments = split_at_zeros(&arguments).map(OsStr::from_bytes);
+    let program = arguments.next().and_then(|program| Path::new(program).file_name());
+    let program = program.unwrap_or_default().to_string_lossy();
+    // The arguments of a shell or of `docker run` are not those of etcd.
+    if !program.contains("etcd") && !program.contains("pintle") {
+        return Err(not_etcd());
+    }
+    let mut server = server_command()?;
+    server.args(arguments).current_dir(dir.join("cwd"));
+    for variable in split_at_zeros(&variables).filter(|it| it.starts_with(b"ETCD_")) {
+        let mut parts = variable.splitn(2, |byte| *byte == b'=').map(OsStr::from_bytes);
+        server.envs(parts.next().zip(parts.next()));
+    }
+    run(&mut server)
+}
+
+fn split_at_zeros(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.strip_suffix(&[0]).unwrap_or(bytes).split(|byte| *byte == 0)
+}
+
+fn check_file(path: &Path) -> io::Result<Vec<Finding>> {
+    let mut bytes = Vec::new();
+    let mut decoder = DecodeReaderBytesBuilder::new();
+    decoder.strip_bom(true).build(fs::File::open(path)?).read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace("\\\n", " ");
+    let mut server = server_command()?;
+    match Options::read(&text) {
+        Options::ConfigFile => run(server.arg("--config-file").arg(path)),
+        Options::Variables(variables) => run(server.envs(variables)),
+        Options::Flags(flags) => match other_source(&text, &flags) {
+            None => run(server.args(flags)),
+            Some(source) => check_some_flags(&flags, &source),
+        },
+    }
+}
+
+/// Describes from where a unit or a manifest gets options that are not among its flags.
+fn other_source(text: &str, flags: &[String]) -> Option<String> {
+    let files: Vec<_> = lines(text).filter_map(|it| it.strip_prefix("EnvironmentFile=")).collect();
+    let sets_variable = |line: &str| line.contains("ETCD_") || line.starts_with("envFrom:");
+    if !files.is_empty() {
+        let files: Vec<_> = files.iter().map(|file| file.trim_start_matches('-')).collect();
+        Some(format!("the environment file {}", files.join(" and ")))
+    } else if lines(text).any(sets_variable) {
+        Some("variables, such as those of Environment lines".to_owned())
+    } else if !are_literal(flags) {
+        Some("variables, a shell or other files".to_owned())
+    } else {
+        None
+    }
+}
+
+/// Returns whether there are flags, and whether etcd gets them as they are written.
+fn are_literal(flags: &[String]) -> bool {
+    !flags.is_empty() && flags.iter().all(|flag| !flag.contains(['$', '%']) && flag != "-c")
+}
+
+/// Checks flags that are only a part of the options. A refusal may be due to the missing part.
+fn check_some_flags(flags: &[String], source: &str) -> io::Result<Vec<Finding>> {
+    let text = format!("not all options were checked, because some come from {source}");
+    let remedy = format!("{USE_PROCESS}. Otherwise, pass a file with all options");
+    if flags.is_empty() {
+        return Ok(vec![Finding::error(text, remedy)]);
+    }
+    let mut findings = run(server_command()?.args(flags))?;
+    if findings.iter().all(|finding| finding.severity != Severity::Error) {
+        findings.push(Finding::warning(text, remedy));
+        return Ok(findings);
+    }
+    findings.retain(|_| are_literal(flags));
+    for finding in &mut findings {
+        finding.text = finding.text.replace(REFUSED, "the flags alone would be refused");
+    }
+    findings.insert(0, Finding::error(text, remedy));
+    Ok(findings)
+}
+
+/// Returns the command that checks options, without the variables of this process.
+fn server_command() -> io::Result<Command> {
     // The server is this program, whatever name it is called by.
-    let mut server = Command::new(std::env::current_exe().map_err(failed)?);
+    let mut server = Command::new(std::env::current_exe()?);
     server.arg0("pintle").arg("--check-config");
     for (name, _) in std::env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"ETCD_") {
             server.env_remove(name);
         }
     }
-    match Options::read(&String::from_utf8_lossy(&text)) {
-        Options::ConfigFile => server.arg("--config-file").arg(path),
-        Options::Variables(variables) => server.envs(variables),
-        Options::Flags(flags) => server.args(flags),
-    };
-    let output = server.output().map_err(failed)?;
+    Ok(server)
+}
+
+fn run(server: &mut Command) -> io::Result<Vec<Finding>> {
+    let output = server.output()?;
     let mut findings = problems(&String::from_utf8_lossy(&output.stderr));
     findings.extend(notices(&String::from_utf8_lossy(&output.stdout)));
     if !output.status.success() && findings.is_empty() {
@@ -56,7 +155,7 @@ fn problems(text: &str) -> Vec<Finding> {
     for line in text.lines() {
         match findings.last_mut().filter(|_| line.starts_with(' ')) {
             Some(finding) => finding.remedy = line.trim().to_owned(),
-            None => findings.push(Finding::error(format!("option refused: {line}"), "")),
+            None => findings.push(Finding::error(format!("{REFUSED}: {line}"), "")),
         }
     }
     findings
@@ -83,9 +182,12 @@ fn notices(text: &str) -> Vec<Finding> {
 impl Options {
     /// Finds out which kind of file it is.
     fn read(text: &str) -> Options {
-        let text = text.replace("\\\n", " ");
-        let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-        let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
+        let lines: Vec<&str> = lines(text).collect();
+        // Of a unit, only the line with the program. A later one replaces an earlier one.
+        let start = lines.iter().rev().find_map(|line| line.strip_prefix("ExecStart="));
+        if start.is_some() || lines.contains(&"[Service]") {
+            return Options::Flags(flags_of(start.unwrap_or_default()));
+        }
         let variables: Vec<_> = lines.iter().filter_map(|line| variable(line)).collect();
         if !variables.is_empty() {
             return Options::Variables(variables);
@@ -97,12 +199,19 @@ impl Options {
         if !items.is_empty() {
             return Options::Flags(items);
         }
-        // Of a unit, only the line with the program.
-        let start = lines.iter().find_map(|line| line.strip_prefix("ExecStart="));
-        let words = shell_words(&start.map_or_else(|| lines.join(" "), str::to_owned));
-        let flags: Vec<_> = words.into_iter().skip_while(|word| !is_flag(word)).collect();
+        let flags = flags_of(&lines.join(" "));
         if flags.is_empty() { Options::ConfigFile } else { Options::Flags(flags) }
     }
+}
+
+/// Returns the lines that are neither empty nor comments.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', ';']))
+}
+
+/// Returns the words of a command line from the first flag on.
+fn flags_of(command: &str) -> Vec<String> {
+    shell_words(command).into_iter().skip_while(|word| !is_flag(word)).collect()
 }
 
 /// Parses a line of an environment file, such as `ETCD_NAME="m0"`, with or without `export`.
@@ -133,7 +242,7 @@ mod tests {
         for (text, expected) in [
             ("---\nname: m0\n# --x\ninitial-cluster: a=http://b-c:1\n", Options::ConfigFile),
             ("# x\nexport ETCD_NAME=\"m 0\"\nOTHER=1\n", Options::Variables(variables)),
-            ("etcd --name 'm 0' \\\n  -debug\n", flags(&["--name", "m 0", "-debug"])),
+            ("etcd --name 'm 0'\n  -debug\n", flags(&["--name", "m 0", "-debug"])),
             (
                 "[Service]\nUser=etcd\nExecStart=/usr/bin/etcd --name=\"m 0\"\nRestart=always --x",
                 flags(&["--name=m 0"]),

@@ -1,0 +1,61 @@
+//! The findings of `takeover check` about the versions of etcd.
+
+mod limits;
+
+use std::ops::Range;
+
+use pintle_print::finding::Finding;
+
+use crate::Cluster;
+use crate::versions::{Release, Version};
+
+/// Returns the limits that apply to the members, and what to do about the cluster version.
+pub fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = limits::findings(cluster);
+    let versions = cluster.answering().filter_map(|(_, status)| Version::parse(&status.version));
+    let Some(oldest) = versions.min() else { return findings };
+    let mut downgrades = cluster.answering().filter_map(|(_, it)| it.downgrade_info.as_ref());
+    let downgrade = downgrades.find(|downgrade| downgrade.enabled);
+    let target = downgrade.and_then(|downgrade| Version::parse(&downgrade.target_version));
+    let expected = target.unwrap_or(oldest);
+    let version = cluster.version().unwrap_or(expected);
+    let has_pintle = cluster.answering().any(|(state, _)| state.metrics.is_pintle());
+    if version > Version::PINTLE {
+        let text = format!("pintle does not start in a cluster of version {version}");
+        let remedy =
+            cluster.command(&format!("downgrade enable 3.{}", version.1.saturating_sub(1)));
+        findings.push(Finding::error(text, remedy));
+    } else if version != expected && !has_pintle {
+        let text = format!("the cluster version is {version}, but the oldest member has {oldest}");
+        findings.push(Finding::warning(
+            text,
+            "wait until it has changed, for which all members must run",
+        ));
+    }
+    findings.extend(line_to_add(&version.to_string()));
+    findings
+}
+
+/// Returns the setting that holds a cluster version, if there is one for it.
+pub fn line_to_add(cluster_version: &str) -> Option<Finding> {
+    let version = Version::parse(cluster_version)?;
+    let text = format!(
+        "so that etcd {version} can return at any time, give each member this variable before the \
+         swap: ETCD_MAX_CLUSTER_VERSION={version}"
+    );
+    (Version(3, 4)..=Version::PINTLE).contains(&version).then(|| Finding::info(text))
+}
+
+/// Returns the members that answer and run etcd before 3.`minor`, each with its version.
+pub fn members_before(cluster: &Cluster, minor: u32) -> Option<String> {
+    members_with(cluster, &[(0, 0, 0)..(3, minor, 0)])
+}
+
+fn members_with(cluster: &Cluster, releases: &[Range<Release>]) -> Option<String> {
+    let affected = cluster.answering().filter(|(state, _)| state.runs_etcd(releases));
+    let names = affected.map(|(state, status)| {
+        let name = state.member_id.map(|id| cluster.name(id)).unwrap_or_default();
+        format!("{name} ({})", status.version)
+    });
+    Some(names.collect::<Vec<_>>().join(", ")).filter(|names| !names.is_empty())
+}

@@ -1,0 +1,74 @@
+//! The findings before a takeover, and those about the way back.
+
+use super::*;
+
+const HOLDS_3_5: &str = "pintle_max_cluster_version{version=\"3.5\"} 1";
+
+/// Returns a cluster of a version that it has reached by an upgrade, with further metrics.
+fn cluster(release: &str, version: &str, metrics: &str) -> Cluster {
+    let mut endpoints = healthy();
+    for state in &mut endpoints {
+        release.clone_into(&mut status(state).version);
+        state.metrics = Metrics::parse(&format!(
+            "etcd_cluster_version{{cluster_version=\"3.3\"}} 0\n\
+             etcd_cluster_version{{cluster_version=\"{version}\"}} 1\n{metrics}"
+        ));
+    }
+    Cluster::new(endpoints, NOW)
+}
+
+fn check(cluster: &Cluster) -> String {
+    Vec::from_iter(crate::takeover::findings(cluster).iter().map(Finding::to_string)).join("\n")
+}
+
+#[test]
+fn an_upgraded_cluster_gets_the_line_for_its_version_and_no_warning() {
+    let report = check(&cluster("3.6.16", "3.6", ""));
+    assert!(report.ends_with(": ETCD_MAX_CLUSTER_VERSION=3.6"), "{report}");
+    assert!(report.lines().all(|line| line.starts_with("info")), "{report}");
+}
+
+#[test]
+fn a_newer_cluster_needs_a_downgrade() {
+    let report = check(&cluster("3.8.0", "3.8", ""));
+    assert!(report.starts_with("error") && report.ends_with("downgrade enable 3.7"), "{report}");
+    assert!(!check(&cluster("3.8.0", "3.7", "")).contains("error"));
+}
+
+#[test]
+fn laxer_permissions_matter_only_for_old_releases_with_limited_users() {
+    for (release, is_enabled, role, is_reported) in [
+        ("3.4.23", None, "app", true),
+        ("3.5.29", Some(true), "app", true),
+        ("3.5.30", Some(true), "app", false),
+        ("3.6.10", Some(true), "root", false),
+        ("3.6.10", Some(false), "app", false),
+    ] {
+        let users = Some(vec![("user".to_owned(), vec![role.to_owned()])]);
+        let access = Some(Access { is_enabled, users, roles: Vec::new() });
+        let report = check(&Cluster { access, ..cluster(release, &release[..3], "") });
+        assert_eq!(report.contains("permission"), is_reported, "{release}: {report}");
+    }
+}
+
+#[test]
+fn the_status_names_the_etcd_that_can_return_and_what_it_needs() {
+    let gate = "etcd_server_feature_enabled{name=\"LeaseCheckpoint\",stage=\"ALPHA\"} 1";
+    let v2 = "etcd_debugging_store_watchers 0";
+    for (version, metrics, words, warnings) in [
+        ("3.5", [HOLDS_3_5, ""], "to etcd 3.5", 0),
+        ("3.7", [HOLDS_3_5, ""], "is above --max-cluster-version", 1),
+        ("3.4", [HOLDS_3_5, ""], "Not all members hold", 1),
+        ("3.5", [HOLDS_3_5, "etcd_server_quota_backend_bytes 24000"], "a larger --quota", 1),
+        ("3.5", [HOLDS_3_5, gate], "checkpoints", 0),
+        ("3.5", ["pintle_disk_stalled 0", ""], "Not all members hold", 0),
+        ("3.5", ["pintle_disk_stalled 0", v2], "to etcd 3.5", 0),
+        ("3.7", ["pintle_disk_stalled 0", v2], "not possible", 0),
+    ] {
+        let cluster = cluster("3.7.1", version, &metrics.join("\n"));
+        let lines = crate::way_back::summary(&cluster).unwrap();
+        assert!(lines.last().unwrap().contains(words), "{lines:?}");
+        assert_eq!(problems_of(&cluster).len(), warnings, "{lines:?}");
+    }
+    assert_eq!(crate::way_back::summary(&cluster("3.5.21", "3.5", "")), None);
+}

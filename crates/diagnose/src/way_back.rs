@@ -1,0 +1,118 @@
+//! The version of etcd to which a cluster can return, and what stands in the way.
+
+use pintle_print::finding::Finding;
+use pintle_proto::etcdserverpb::StatusResponse;
+
+use crate::versions::Version;
+use crate::{Cluster, EndpointState, storage};
+
+/// A condition of the way back.
+struct Obstacle {
+    /// The sentence for `status`.
+    summary: &'static str,
+    finding: Finding,
+}
+
+/// Returns the lines of `status`; `None` if only etcd answers.
+pub(crate) fn summary(cluster: &Cluster) -> Option<Vec<String>> {
+    let Some(version) = cluster.version().filter(|version| *version > Version(3, 0)) else {
+        let may_be_pintle = |(_, status): (_, &StatusResponse)| {
+            Version::parse(&status.version) == Some(Version::PINTLE)
+        };
+        let text = "unknown, because /metrics shows no cluster version here";
+        return cluster.answering().any(may_be_pintle).then(|| vec![text.to_owned()]);
+    };
+    pintles_where(cluster, |_, _| true)?;
+    if version > Version(3, 5) && pintles_where(cluster, |state, _| serves_v2(state)).is_some() {
+        return Some(vec![format!("not possible, because etcd {version} has no v2 API")]);
+    }
+    // After a downgrade, the db files follow the cluster version a moment later.
+    let stored = cluster.answering().filter_map(|(_, it)| Version::parse(&it.storage_version));
+    let mut lines = vec![format!("to etcd {}", stored.fold(version, Version::max))];
+    lines.extend(obstacles(cluster, version).iter().map(|it| it.summary.to_owned()));
+    Some(lines)
+}
+
+/// Returns the findings about the way back, if a member is meant to keep it open.
+pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let version = cluster.version().filter(|_| wanted_version(cluster).is_some());
+    let obstacles = version.map(|version| obstacles(cluster, version)).unwrap_or_default();
+    obstacles.into_iter().map(|obstacle| obstacle.finding).collect()
+}
+
+fn obstacles(cluster: &Cluster, version: Version) -> Vec<Obstacle> {
+    let all = [
+        too_high(cluster, version),
+        may_rise(cluster, version),
+        space(cluster),
+        checkpoints(cluster),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn wanted_version(cluster: &Cluster) -> Option<Version> {
+    cluster.answering().filter_map(|(state, _)| state.max_cluster_version()).min()
+}
+
+fn too_high(cluster: &Cluster, version: Version) -> Option<Obstacle> {
+    let wanted = wanted_version(cluster).filter(|wanted| *wanted < version)?;
+    let text = format!("etcd {wanted} cannot return, because the cluster version is {version}");
+    let remedy = match wanted {
+        Version(3, 5..) => {
+            cluster.command(&format!("downgrade enable 3.{}", version.1.saturating_sub(1)))
+        }
+        _ => "only a snapshot leads back: see docs/start/takeover.md".to_owned(),
+    };
+    let summary = "The cluster version is above --max-cluster-version.";
+    Some(Obstacle { summary, finding: Finding::warning(text, remedy) })
+}
+
+fn may_rise(cluster: &Cluster, version: Version) -> Option<Obstacle> {
+    let names = pintles_where(cluster, |state, _| match state.max_cluster_version() {
+        Some(max) => max > version,
+        None => version < Version::PINTLE && !serves_v2(state),
+    })?;
+    let text = format!("these members let the cluster version rise above {version}: {names}");
+    let remedy = match version {
+        Version(3, 4..) => format!(
+            "to keep the way back to etcd, restart them with ETCD_MAX_CLUSTER_VERSION={version}"
+        ),
+        _ => format!("to keep the way back, leave one member on etcd {version}"),
+    };
+    let summary = "Not all members hold this version with --max-cluster-version.";
+    Some(Obstacle { summary, finding: Finding::warning(text, remedy) })
+}
+
+fn space(cluster: &Cluster) -> Option<Obstacle> {
+    let names = pintles_where(cluster, storage::may_not_fit_etcd)?;
+    let text = format!("etcd needs more space than pintle, and may exceed the quota of {names}");
+    let remedy = "raise --quota-backend-bytes by half before etcd returns";
+    let summary = "etcd may need a larger --quota-backend-bytes.";
+    Some(Obstacle { summary, finding: Finding::warning(text, remedy) })
+}
+
+fn checkpoints(cluster: &Cluster) -> Option<Obstacle> {
+    pintles_where(cluster, |state, _| {
+        let gates = state.metrics.values_by("etcd_server_feature_enabled", "name");
+        gates.contains(&("LeaseCheckpoint", 1.0))
+    })?;
+    let text = "leases have checkpoints. If etcd returns, turn them on there too, or it ends \
+                renewed leases early";
+    let summary = "etcd must have checkpoints of leases turned on too.";
+    Some(Obstacle { summary, finding: Finding::info(text) })
+}
+
+/// Returns whether a member of pintle has `--enable-v2`, without which it lacks this metric.
+fn serves_v2(state: &EndpointState) -> bool {
+    state.metrics.value("etcd_debugging_store_watchers").is_some()
+}
+
+/// Returns the names of the members of pintle that meet a condition; `None` if there is none.
+fn pintles_where(
+    cluster: &Cluster,
+    condition: impl Fn(&EndpointState, &StatusResponse) -> bool,
+) -> Option<String> {
+    let found =
+        cluster.answering().filter(|(it, status)| it.metrics.is_pintle() && condition(it, status));
+    cluster.names(found.filter_map(|(state, _)| state.member_id))
+}
