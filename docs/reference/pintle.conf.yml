@@ -2,7 +2,8 @@
 # run `pintle --config-file FILE`. As it is, it gives one member on localhost, with the service's
 # default data directory.
 #
-# A config file replaces ALL flags and variables. If the member already has settings in
+# A config file replaces ALL flags and variables, except for ETCD_MAX_CLUSTER_VERSION.
+# If the member already has settings in
 # /etc/default/etcd or /etc/etcd/etcd.conf, copy them here first, above all ETCD_DATA_DIR.
 # `pintle --check-config --config-file FILE` checks the file; `pintle help options` lists all keys.
 #

@@ -49,6 +49,8 @@ pub struct Cluster {
     /// The program that starts the members, if their syncs can be delayed.
     sync_launcher: Option<PathBuf>,
     flags: Vec<String>,
+    /// The auth token of calls that name none.
+    pub token: Option<String>,
     runtime: Runtime,
     _slot: ClusterSlot,
     // The last field, so that it is removed after the members have stopped.
@@ -80,6 +82,7 @@ impl Cluster {
             service_user: None,
             sync_launcher: None,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
+            token: None,
             runtime: builder.worker_threads(1).enable_all().build()?,
             _slot: ClusterSlot::take()?,
             temp_dir: TempDir::new(name),
@@ -172,6 +175,11 @@ impl Cluster {
     /// Adds a flag for the next start of a member.
     pub fn add_flag(&mut self, index: usize, flag: &str) {
         self.members[index].member.add_flag(flag);
+    }
+
+    /// Sets a variable for the next start of all members. Unlike a flag of pintle, etcd ignores it.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.members.iter_mut().for_each(|entry| entry.member.set_variable(name, value));
     }
 
     /// Returns the directory of the cluster, in which a test may create files too.
@@ -300,7 +308,7 @@ impl Cluster {
         let reply = async {
             let unavailable = |error| Status { code: 14, message: format!("(no reply) {error:#}") };
             let client = GrpcClient::connect(address).await.map_err(unavailable)?;
-            let client = match token {
+            let client = match token.or(self.token.as_deref()) {
                 Some(token) => client.with_token(token),
                 None => client,
             };

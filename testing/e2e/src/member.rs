@@ -45,6 +45,7 @@ pub struct Member {
     /// The flags with the name of the member and with its cluster.
     identity: Vec<String>,
     flags: Vec<String>,
+    variables: Vec<(String, String)>,
     server: Server,
     child: Option<Child>,
     supervisor: Option<Supervisor>,
@@ -69,6 +70,7 @@ impl Member {
             peer_port: pintle_testkit::free_port(),
             identity,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
+            variables: Vec::new(),
             server: server.clone(),
             child: None,
             supervisor: None,
@@ -126,6 +128,11 @@ impl Member {
     /// Adds a flag for the next start. It overrides an earlier flag of the same name.
     pub(crate) fn add_flag(&mut self, flag: &str) {
         self.flags.push(flag.to_owned());
+    }
+
+    /// Sets a variable for the next start. An empty value has no effect on the member.
+    pub(crate) fn set_variable(&mut self, name: &str, value: &str) {
+        self.variables.push((name.to_owned(), value.to_owned()));
     }
 
     /// Asks the process to stop (SIGTERM) and returns at once.
@@ -311,7 +318,7 @@ impl Member {
             false => client_url.clone(),
         };
         command.args(["--listen-client-urls", &listen, "--advertise-client-urls", &client_url]);
-        command.args(&self.flags);
+        command.args(&self.flags).envs(self.variables.clone());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         Ok(command)
     }

@@ -58,6 +58,6 @@ prints '*pintle_*' metrics
 check_writes
 
 use_store_of_node
-PINTLE=pintle manual start/takeover downgrade
+prints '*to etcd 3.6*' pintle status
 wait_for_pods
 measure_pause 'from pintle to etcd' go_back

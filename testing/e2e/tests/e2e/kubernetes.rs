@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::backups::{Backup, QUICK_UPLOADS, wait_for};
 use crate::clients::find_client;
+use crate::trial::{assert_output, rehearsal};
 
 /// Time limit of the client, and of each of its milestones.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -91,6 +92,23 @@ fn kube_apiserver_continues_on_a_restored_backup() {
     apiserver.wait_for_config_maps(&["before"]);
     apiserver.create_config_map("restored");
     apiserver.wait_for_config_maps(&["before", "restored"]);
+}
+
+#[test]
+#[ignore = "needs kube-apiserver"]
+fn the_log_of_etcd_under_kube_apiserver_passes_the_rehearsal() {
+    let (programs, (_folder, authority)) = (Programs::find(), issue_certificates());
+    let flags = flags(&authority);
+    let flags: Vec<_> = flags.iter().map(String::as_str).collect();
+    let cluster = Cluster::start("kubernetes", &[&Server::etcd_3(6)], &flags).unwrap();
+    let apiserver = programs.start_apiserver(&cluster, &[0], &authority);
+    apiserver.wait_until_ready();
+    rehearsal::save(&cluster, &[]);
+    let outcome = programs.start_client(&apiserver, &cluster).wait(CLIENT_TIMEOUT).unwrap();
+    assert_eq!(outcome.code, 0, "{outcome:?}\n{}", apiserver.log_tail());
+    let output = rehearsal::rehearse(&cluster, &[]);
+    eprintln!("{}", output.stdout);
+    assert_output(&output, 0, " compaction\n");
 }
 
 fn issue_certificates() -> (pintle_e2e::TempDir, CertificateAuthority) {

@@ -54,6 +54,7 @@ mod timing;
 mod tls;
 mod tracing;
 mod transcripts;
+mod trial;
 mod twin;
 mod upgrade;
 mod utl;

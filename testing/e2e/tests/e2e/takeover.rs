@@ -282,7 +282,7 @@ fn requests_unknown_to_older_members_are_refused() {
     }
 }
 
-fn learner() -> MemberAddRequest {
+pub(crate) fn learner() -> MemberAddRequest {
     MemberAddRequest { peer_urls: vec!["http://127.0.0.1:1".to_owned()], is_learner: true }
 }
 

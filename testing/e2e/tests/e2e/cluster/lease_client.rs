@@ -159,7 +159,7 @@ impl LeaseClient {
             let endpoints = self.shared.endpoints();
             endpoints[self.random.index(endpoints.len())]
         };
-        tokio::time::timeout(TIMEOUT, GrpcClient::connect(address)).await.ok()?.ok()
+        self.shared.connect(address).await
     }
 }
 

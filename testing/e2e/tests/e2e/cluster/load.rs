@@ -63,9 +63,18 @@ pub(crate) struct SharedState {
     pub(crate) last_revision: AtomicI64,
     /// Addresses of the members that clients use.
     endpoints: Mutex<Vec<SocketAddr>>,
+    token: Option<String>,
 }
 
 impl SharedState {
+    pub(crate) async fn connect(&self, address: SocketAddr) -> Option<GrpcClient> {
+        let grpc = tokio::time::timeout(TIMEOUT, GrpcClient::connect(address)).await.ok()?.ok()?;
+        Some(match &self.token {
+            Some(token) => grpc.with_token(token),
+            None => grpc,
+        })
+    }
+
     pub(crate) fn endpoints(&self) -> MutexGuard<'_, Vec<SocketAddr>> {
         self.endpoints.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -126,6 +135,7 @@ impl Load {
             acknowledged: AtomicUsize::new(0),
             last_revision: AtomicI64::new(0),
             endpoints: Mutex::new(addresses(cluster)),
+            token: cluster.token.clone(),
         });
         let revision = reply.header.expect("a reply has a header").revision;
         let mut random = Random::new(seed);
@@ -341,8 +351,7 @@ impl Client {
     async fn connection(&mut self) -> Option<(SocketAddr, GrpcClient)> {
         if self.connection.is_none() {
             let address = self.choose_endpoint();
-            let connecting = tokio::time::timeout(TIMEOUT, GrpcClient::connect(address)).await;
-            self.connection = connecting.ok().and_then(Result::ok).map(|grpc| (address, grpc));
+            self.connection = self.shared.connect(address).await.map(|grpc| (address, grpc));
             self.newest_revision = 0;
             if self.connection.is_none() {
                 self.avoided = Some(address);

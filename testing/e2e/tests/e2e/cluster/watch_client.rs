@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pintle_e2e::{Call, GrpcClient, Status};
+use pintle_e2e::{Call, Status};
 use pintle_env::Random;
 use pintle_proto::etcdserverpb::watch_request::RequestUnion;
 use pintle_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -68,8 +68,7 @@ impl WatchClient {
     }
 
     async fn watch_member(&mut self, address: SocketAddr) -> Result<(), Status> {
-        let connecting = tokio::time::timeout(TIMEOUT, GrpcClient::connect(address)).await;
-        let Some(grpc) = connecting.ok().and_then(Result::ok) else { return Ok(()) };
+        let Some(grpc) = self.shared.connect(address).await else { return Ok(()) };
         let mut call = grpc.open(rpc::WATCH.path).await?;
         let all_keys = Bytes::from_static(&[0]);
         let start_revision = self.next;

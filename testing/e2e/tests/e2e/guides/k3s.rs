@@ -105,9 +105,9 @@ fn pintle_takes_over_the_embedded_etcd_of_k3s() {
     let run = |host: &Host, commands: &str| host.run(&format!("{environment}{commands}"));
     run(&hosts[0], "etcdctl put /registry/a 1");
     run(&hosts[0], guide.block("snapshot"));
-    hosts.iter().for_each(|host| _ = host.run(guide.block("service")));
+    hosts.iter().for_each(|host| _ = run(host, guide.block("service")));
 
-    let steps = [(0, "replace"), (0, "return"), (0, "replace"), (1, "replace"), (2, "replace")];
+    let steps = [(0, "replace"), (1, "replace"), (2, "replace"), (0, "return"), (0, "replace")];
     for (at, step) in steps {
         hosts[at].run(guide.block(step));
         run(&hosts[at], guide.block("check"));
@@ -120,6 +120,7 @@ fn pintle_takes_over_the_embedded_etcd_of_k3s() {
     }
     let table = run(&hosts[0], "etcdctl endpoint status --cluster --write-out=table");
     assert_eq!(table.matches(" 3.7.1 │").count(), 3, "all members are pintle:\n{table}");
+    assert!(run(&hosts[0], "pintle status").contains("to etcd 3.5\n"));
     for tested in ["identity", "external", "external-check"] {
         guide.block(tested);
     }

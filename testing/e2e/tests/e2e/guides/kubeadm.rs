@@ -67,6 +67,10 @@ fn pintle_replaces_etcd_in_the_static_pod_of_kubeadm() {
     let manifest = manifest
         .replace("--feature-gates=InitialCorruptCheck", "--experimental-initial-corrupt-check")
         .replace("--watch-progress", "--experimental-watch-progress");
+    assert!(
+        manifest.contains("name: ETCD_MAX_CLUSTER_VERSION\n      value: \"3.7\""),
+        "{manifest}"
+    );
     assert_eq!(manifest.matches("--experimental-").count(), 2, "{manifest}");
     std::fs::write(host.file(MANIFEST_PATH), manifest).unwrap();
     restart_pod(host, &etcd);

@@ -1,4 +1,4 @@
-//! Runs the commands in `docs/start/takeover.md` as they are written there.
+//! Runs the commands in `docs/start/takeover.md` and `trial.md` as they are written there.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,9 @@ set -eu
 case $1 in
   start)
     read -ra options <options
+    mapfile -t variables < <(cat units/etcd.service.d/* 2>/dev/null | sed -n s/^Environment=//p)
     setpriv --reuid="$OWNER" --regid="$OWNER" --clear-groups \
-      env -i "$PROGRAM" "${options[@]}" >>log 2>&1 </dev/null &
+      env -i "${variables[@]}" "$PROGRAM" "${options[@]}" >>log 2>&1 </dev/null &
     echo $! >pid
     ;;
   stop)
@@ -89,10 +90,12 @@ pub(crate) fn code_blocks(page: &str) -> Vec<(String, String)> {
     code_blocks
 }
 
-/// Returns the command blocks of the document by name.
+/// Returns the command blocks of the documents by name.
 fn command_blocks() -> HashMap<String, String> {
     let named = |(info, text): (String, _)| Some((info.strip_prefix("sh ")?.to_owned(), text));
-    code_blocks("start/takeover.md").into_iter().filter_map(named).collect()
+    let blocks = ["start/takeover.md", "start/trial.md"].into_iter().flat_map(code_blocks);
+    let localize = |(info, text): (_, String)| (info, text.replace("/etc/systemd/system", "units"));
+    blocks.map(localize).filter_map(named).collect()
 }
 
 /// Returns three hosts with stopped members of a new cluster, which have these options, too.
@@ -174,7 +177,12 @@ impl Site {
     }
 
     fn run(&self, at: usize, name: &str) {
-        self.hosts[at].run(&self.commands[name]);
+        self.assert_prints(at, name, "");
+    }
+
+    fn assert_prints(&self, at: usize, name: &str, words: &str) {
+        let output = self.hosts[at].run(&self.commands[name]);
+        assert!(output.contains(words), "{words:?} in {output}");
     }
 
     fn run_on_all(&self, name: &str) {
@@ -315,4 +323,29 @@ fn a_cluster_with_the_v2_api_is_taken_over_and_returns() {
             site.wait_for_cluster_version(minor.max(4));
         }
     }
+}
+
+#[test]
+#[ignore = "needs etcd, curl and root"]
+fn a_trial_is_called_off_once_and_then_finished() {
+    let mut site = Site::start(5, "");
+    site.run(0, "trial-snapshot");
+    site.write_and_count();
+    site.assert_prints(0, "rehearse", "PASSED");
+    site.run_on_all("hold");
+    site.run(1, "replace");
+    site.write_and_count();
+    let cost = site.hosts[0].run(&site.commands["cost"].replace("sleep 600", "true"));
+    assert_eq!(cost.matches("process_").count(), 2 * 3 * 2, "{cost}");
+    for step in ["replace", "return", "replace"] {
+        site.run_on_all("stop");
+        site.run_on_all(step);
+        site.write_and_count();
+    }
+    site.assert_prints(0, "status", "Return:  to etcd 3.5\n");
+    for at in 0..3 {
+        site.run(at, "release");
+        site.write_and_count();
+    }
+    site.wait_for_cluster_version(7);
 }
