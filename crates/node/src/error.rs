@@ -145,7 +145,7 @@ pub enum Error {
     #[error(
         "this transaction deletes all keys from a key on, and then puts one of them; etcd loses \
          such a key and stops if that revision is compacted, and --max-cluster-version keeps the \
-         data fit for etcd: delete only the ranges between the keys that you put, or use two \
+         data usable by etcd: delete only the ranges between the keys that you put, or use two \
          transactions"
     )]
     TxnHarmsReturningEtcd,

@@ -15,9 +15,10 @@
 //!
 //! So alarms and permissions are checked before the proposal. If users or roles change after that,
 //! the auth revision in the request makes etcd reject it too, wherever it checks any permission.
+//! Where it checks none, such a change must not make pintle reject the request either.
 
 use pintle_proto::etcdserverpb::request_op::Request as Op;
-use pintle_proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest};
+use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RequestOp, TxnRequest};
 use pintle_state::{AuthInfo, OpReply, Reply, RequiredPermission, Views};
 
 use crate::driver::Driver;
@@ -48,12 +49,17 @@ async fn propose_checked(
     driver: &Driver,
     mut request: InternalRaftRequest,
 ) -> Result<(Reply, i64), Error> {
-    if !is_known_to_pass(&driver.views(), &request) {
-        // This member may not have applied the grant or the end of an alarm yet.
+    let ignores_revision = may_ignore_auth_revision(&driver.views(), &request);
+    if ignores_revision || !is_known_to_pass(&driver.views(), &request) {
+        // This member may not have applied the last change of permissions or alarms yet.
         driver.read_barrier().await?;
         driver.views().check_alarms_and_permission(&request)?;
     }
-    exempt_revoke_of_admin(&driver.views(), &mut request);
+    if (ignores_revision || is_revoke_of_admin(&driver.views(), &request))
+        && let Some(header) = &mut request.header
+    {
+        header.auth_revision = ANY_AUTH_REVISION;
+    }
     let can_nest = version_compat::knows_nested_txns(driver.views().members.cluster_version());
     let [in_success, in_failure] = match request.txn.as_mut().filter(|_| can_nest) {
         Some(txn) => [&mut txn.success, &mut txn.failure].map(|ops| nest_ranges(ops)),
@@ -74,14 +80,23 @@ fn is_known_to_pass(views: &Views, request: &InternalRaftRequest) -> bool {
     auth_revision <= views.auth.revision() && views.check_alarms_and_permission(request).is_ok()
 }
 
-/// Makes an administrator's revoke of a lease independent of changes of other users.
-fn exempt_revoke_of_admin(views: &Views, request: &mut InternalRaftRequest) {
-    let (Some(_), Some(header)) = (&request.lease_revoke, &mut request.header) else { return };
+/// Returns whether an old etcd may execute a user's request although its auth revision is outdated.
+fn may_ignore_auth_revision(views: &Views, request: &InternalRaftRequest) -> bool {
+    let has_user = request.header.as_ref().is_some_and(|header| header.auth_revision != 0);
+    let mut ops = request.txn.iter().flat_map(|txn| txn.success.iter().chain(&txn.failure));
+    has_user
+        && views.auth.is_enabled()
+        && (views.alarms.is_active(AlarmType::Nospace)
+            || views.alarms.is_active(AlarmType::Corrupt)
+            || ops.any(|op| matches!(op.request, Some(Op::RequestTxn(_)))))
+}
+
+/// Returns whether an administrator revokes a lease, which only an old etcd rejects as outdated.
+fn is_revoke_of_admin(views: &Views, request: &InternalRaftRequest) -> bool {
+    let (Some(_), Some(header)) = (&request.lease_revoke, &request.header) else { return false };
     let user =
         AuthInfo { username: header.username.as_str().into(), revision: header.auth_revision };
-    if views.check_permission(&user, RequiredPermission::Admin).is_ok() {
-        header.auth_revision = ANY_AUTH_REVISION;
-    }
+    views.check_permission(&user, RequiredPermission::Admin).is_ok()
 }
 
 /// Moves each range that names a revision into a transaction of its own, where every etcd checks

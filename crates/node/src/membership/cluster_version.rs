@@ -183,7 +183,7 @@ impl<'a> Versions<'a> {
             "cluster-version" = major_minor(version),
             "max-cluster-version" = major_minor(max),
             remedy,
-            "the cluster version is above --max-cluster-version, so that etcd cannot return"
+            "the cluster version is above --max-cluster-version, so the old etcd cannot return"
         );
     }
 
@@ -261,7 +261,12 @@ impl<'a> Versions<'a> {
         let cluster_version = members.cluster_version();
         let (versions, is_complete) = self.server_versions().await;
         let version = versions.into_iter().min().unwrap_or(MAX_VERSION);
-        let oldest = OldestVersion { version: version.to_minor(), is_complete };
+        // With 3.4, nobody serves before the first version. The option speaks for absent members.
+        let is_given = self.context.limits.max_cluster_version == Some(version.to_minor())
+            && version_compat::logs_plain_passwords(Some(version))
+            && version_compat::known_cluster_version(cluster_version).is_none();
+        let oldest =
+            OldestVersion { version: version.to_minor(), is_complete: is_complete || is_given };
         let Some(next) = next_cluster_version(cluster_version, oldest, &members.downgrade()) else {
             return Ok(());
         };

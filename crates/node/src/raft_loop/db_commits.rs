@@ -87,6 +87,11 @@ impl DbCommits {
         self.due_snapshot = due_snapshot;
     }
 
+    /// Remembers a snapshot of a state that the db file has already.
+    pub(super) fn set_due_snapshot(&mut self, due_snapshot: Option<DueSnapshot>) {
+        self.due_snapshot = due_snapshot;
+    }
+
     pub(super) fn on_version_lowered(&mut self, version: Version) {
         self.lowered_version = Some((version, self.seals + 1));
         self.end_deferral();

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::{
-    InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest, RequestHeader,
+    AlarmType, InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest,
+    RequestHeader,
 };
 use pintle_raft::{Entry, EntryBody};
 use pintle_state::{EntryId, LeaseId};
@@ -158,7 +159,9 @@ impl RaftLoop {
         let until = now.min(self.leases.confirmed + LEASE_CHECK_INTERVAL + self.options.tick * 3);
         let expired = self.context.lessor.lock().expiry.expired(until, LEASE_BATCH);
         let more = (expired.len() == LEASE_BATCH) | self.expire_v2_nodes();
-        for id in expired {
+        // This alarm rejects a revoke, but an older etcd may execute it. The lease expires again.
+        let is_corrupt = self.parts.state.views().alarms.is_active(AlarmType::Corrupt);
+        for id in expired.into_iter().filter(|_| !is_corrupt) {
             self.context.metrics.leases_expired.inc();
             self.propose_as_leader(InternalRaftRequest {
                 lease_revoke: Some(LeaseRevokeRequest { id: id.0 }),

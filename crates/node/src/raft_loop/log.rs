@@ -308,13 +308,18 @@ impl RaftLoop {
             let due_snapshot = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
             self.db_commits.on_sealed(due_snapshot);
             self.prepare_outgoing_snapshots();
-        } else if self.outgoing_snapshots.needs_commit()
-            && !self.parts.state.is_applying()
+        } else if !self.parts.state.is_applying()
             && self.db_commits.are_done(&self.parts.state.views().backend)
         {
             // Nothing was written since the last commit: the db file is complete.
-            self.prepare_outgoing_snapshots();
-            self.send_snapshots();
+            if self.snapshot_needs_commit() {
+                let due_snapshot = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
+                self.db_commits.set_due_snapshot(due_snapshot);
+            }
+            if self.outgoing_snapshots.needs_commit() {
+                self.prepare_outgoing_snapshots();
+                self.send_snapshots();
+            }
         }
         sealed
     }

@@ -30,8 +30,8 @@ const UNKNOWN_ALARMS: Version = Version::new(3, 6);
 /// First version that checks a request on all members as on the one whose client waits.
 const CHECKS_ON_ALL_MEMBERS: Version = Version::new(3, 7);
 
-/// The auth revision for a revoke by an administrator, which is never outdated. Before 3.4.27 and
-/// 3.5.10, etcd skips the revoke if any user or role has changed since the revision in its header.
+/// An auth revision that is never outdated. Before 3.4.27 and 3.5.10, etcd skips the revoke of a
+/// lease by an administrator if any user or role has changed since the revision in its header.
 pub(crate) const ANY_AUTH_REVISION: u64 = u64::MAX;
 
 /// Oldest version of members that pintle can share a cluster with. Older ones cannot read a db file

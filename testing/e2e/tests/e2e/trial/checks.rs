@@ -25,7 +25,8 @@ fn assert_healthy(cluster: &Cluster, flags: &[&str], expected: &[&str]) -> Strin
 #[test]
 #[ignore = "needs etcd"]
 fn an_upgraded_cluster_with_a_learner_and_passwords_gets_no_false_finding() {
-    let (mut cluster, _files) = start_etcd(4, 1, &[]);
+    // etcd 3.6 cannot replay the health checks that 3.4 writes to its log.
+    let (mut cluster, _files) = start_etcd(4, 1, &["--snapshot-count=1"]);
     cluster.add_member(&Server::etcd_3(4), true).unwrap();
     enable_auth(&mut cluster);
     let report = assert_healthy(&cluster, &[ROOT], &["m1 is a learner", "m0 (3.4."]);

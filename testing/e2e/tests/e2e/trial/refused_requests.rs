@@ -23,6 +23,8 @@ pub(super) fn prepare(cluster: &mut Cluster) {
     cluster.call_until_ok(0, &LeaseGrantRequest { id: LEASE, ttl: 3600 }).unwrap();
     cluster.call_until_ok(0, &PutRequest { lease: LEASE, ..put("leased") }).unwrap();
     compact(cluster, write(cluster, "read"));
+    // etcd 3.4 has no hash for the revision of a compaction.
+    write(cluster, "compacted");
 }
 
 /// Asserts that the first member refuses a request with these words.
@@ -83,6 +85,22 @@ pub(super) fn send_all(cluster: &Cluster, minor: u32) {
     }
 }
 
+/// Lets changes of roles overtake transactions of which etcd 3.4 checks nothing.
+fn write_while_roles_change(cluster: &Cluster) {
+    let nested = txn([Op::RequestTxn(txn([Op::RequestPut(put("nested"))]))]);
+    for round in 0..10 {
+        let token = log_in(cluster, "root");
+        let role = AuthRoleAddRequest { name: format!("role{round}") };
+        // Each call may be refused. Only the agreement of the members counts.
+        std::thread::scope(|scope| {
+            scope.spawn(|| cluster.call_within(TIMEOUT, 0, Some(&token), &role));
+            for _ in 0..4 {
+                scope.spawn(|| cluster.call_within(TIMEOUT, 0, Some(&token), &nested));
+            }
+        });
+    }
+}
+
 /// A running etcd applies each entry of pintle as it would in a replay.
 #[test]
 #[ignore = "needs etcd"]
@@ -104,6 +122,10 @@ fn an_old_member_executes_nothing_that_pintle_has_refused() {
         assert_eq!(ours, theirs);
         write(&cluster, "after");
         assert_eq!(cluster.check_equal_hashes().unwrap(), before + 1);
+
+        write_while_roles_change(&cluster);
+        cluster.token = Some(log_in(&cluster, "root"));
+        cluster.check_equal_hashes().unwrap();
 
         let id = cluster.call_until_ok(0, &crate::takeover::learner()).unwrap().member.unwrap().id;
         let peer_urls = vec!["http://127.0.0.1:2".to_owned()];

@@ -57,7 +57,7 @@ fn the_log_of_each_version_gives_its_hashes_with_tls_and_authentication() {
         assert_output(&rehearse(&cluster, &["--user=app:secret"]), 1, "denied");
 
         let data_dir = format!("--data-dir={}", cluster.member(0).data_dir().display());
-        assert_output(&rehearse(&cluster, &[&data_dir]), 1, "lock");
+        assert_output(&rehearse(&cluster, &[&data_dir]), 1, "in use by another process");
         cluster.stop(0).unwrap();
         assert_output(&rehearse(&cluster, &[&data_dir]), 0, "PASSED");
     }
