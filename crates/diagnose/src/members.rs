@@ -294,8 +294,8 @@ fn different(a: &[Member], b: &[Member]) -> bool {
 }
 
 fn versions(cluster: &Cluster, findings: &mut Vec<Finding>) {
-    // In a trial, pintle runs beside an older etcd on purpose.
-    let compared = cluster.answering().filter(|(state, _)| state.max_cluster_version().is_none());
+    // In a trial, pintle runs beside an older etcd on purpose. `way_back.rs` has the advice.
+    let compared = cluster.answering().filter(|(state, _)| !state.metrics.is_pintle());
     let versions = compared.map(|(state, status)| {
         let name = state.member_id.map(|id| cluster.name(id)).unwrap_or_default();
         (status.version.as_str(), name)

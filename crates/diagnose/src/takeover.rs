@@ -32,7 +32,11 @@ pub fn findings(cluster: &Cluster) -> Vec<Finding> {
             "wait until it has changed, for which all members must run",
         ));
     }
-    findings.extend(line_to_add(&version.to_string()));
+    // Without metrics, pintle looks like etcd 3.7, whatever version it holds.
+    let stored = cluster.answering().filter_map(|(_, it)| Version::parse(&it.storage_version));
+    let is_known = cluster.version().is_some() || version < Version::PINTLE;
+    let to_hold = if is_known { Some(version) } else { stored.min().filter(|it| it.1 >= 6) };
+    findings.extend(to_hold.and_then(|version| line_to_add(&version.to_string())));
     findings
 }
 

@@ -19,7 +19,10 @@ pub(crate) fn summary(cluster: &Cluster) -> Option<Vec<String>> {
         let may_be_pintle = |(_, status): (_, &StatusResponse)| {
             Version::parse(&status.version) == Some(Version::PINTLE)
         };
-        let text = "unknown, because /metrics shows no cluster version here";
+        let text = match pintles_where(cluster, |_, _| true) {
+            Some(_) => "not decided until all members have started",
+            None => "unknown, because /metrics shows no cluster version here",
+        };
         return cluster.answering().any(may_be_pintle).then(|| vec![text.to_owned()]);
     };
     pintles_where(cluster, |_, _| true)?;
@@ -33,10 +36,14 @@ pub(crate) fn summary(cluster: &Cluster) -> Option<Vec<String>> {
     Some(lines)
 }
 
-/// Returns the findings about the way back, if a member is meant to keep it open.
+/// Returns the findings about the way back. If no member is meant to keep it open, it only matters
+/// that it is about to close.
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
-    let version = cluster.version().filter(|_| wanted_version(cluster).is_some());
-    let obstacles = version.map(|version| obstacles(cluster, version)).unwrap_or_default();
+    let obstacles = match cluster.version().filter(|version| *version > Version(3, 0)) {
+        Some(version) if wanted_version(cluster).is_some() => obstacles(cluster, version),
+        Some(version) => Vec::from_iter(may_rise(cluster, version)),
+        None => Vec::new(),
+    };
     obstacles.into_iter().map(|obstacle| obstacle.finding).collect()
 }
 

@@ -61,7 +61,7 @@ fn the_status_names_the_etcd_that_can_return_and_what_it_needs() {
         ("3.4", [HOLDS_3_5, ""], "Not all members hold", 1),
         ("3.5", [HOLDS_3_5, "etcd_server_quota_backend_bytes 24000"], "a larger --quota", 1),
         ("3.5", [HOLDS_3_5, gate], "checkpoints", 0),
-        ("3.5", ["pintle_disk_stalled 0", ""], "Not all members hold", 0),
+        ("3.5", ["pintle_disk_stalled 0", ""], "Not all members hold", 1),
         ("3.5", ["pintle_disk_stalled 0", v2], "to etcd 3.5", 0),
         ("3.7", ["pintle_disk_stalled 0", v2], "not possible", 0),
     ] {
