@@ -60,6 +60,13 @@
 {{- $errors = append $errors "replicaCount is 0 and persistentVolumeClaimRetentionPolicy.whenScaled is Delete: all data would be deleted" -}}
 {{- end -}}
 {{- end -}}
+{{- if and .Values.learners.enabled (kindIs "slice" .Values.extraEnvVars) -}}
+{{- range .Values.extraEnvVars -}}
+{{- if and (kindIs "map" .) (eq (toString .name) "ETCD_MAX_CLUSTER_VERSION") (regexMatch "^v?3[.][45]" (toString .value)) -}}
+{{- $errors = append $errors "learners.enabled needs an ETCD_MAX_CLUSTER_VERSION of 3.6 or more: older versions of etcd allow only one learner" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- range list "pintle.configurationErrors" "pintle.bitnamiErrors" "pintle.upgradeErrors" -}}
 {{- $errors = concat $errors (include . $ | fromYamlArray) -}}
 {{- end -}}
