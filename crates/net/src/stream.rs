@@ -12,7 +12,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
 
 use crate::dialer::connect_directly;
-use crate::tls::{CertificateInfo, with_tls_error_text};
+use crate::tls::{Admission, CertificateInfo, with_tls_error_text};
 use crate::url::Url;
 
 /// A TCP or unix stream, or TLS over either.
@@ -22,8 +22,8 @@ pub enum Stream {
     Tcp(TcpStream),
     /// A unix socket connection.
     Unix(UnixStream),
-    /// A TLS connection.
-    Tls(Box<TlsStream<Stream>>),
+    /// A TLS connection, and the check that ends it if the other side's certificate is withdrawn.
+    Tls(Box<TlsStream<Stream>>, Option<Box<Admission>>),
 }
 
 impl Stream {
@@ -44,7 +44,7 @@ impl Stream {
         match self {
             Stream::Tcp(stream) => stream.local_addr().ok(),
             Stream::Unix(_) => None,
-            Stream::Tls(stream) => stream.get_ref().0.local_address(),
+            Stream::Tls(stream, _) => stream.get_ref().0.local_address(),
         }
     }
 
@@ -61,7 +61,7 @@ impl Stream {
     pub fn peer_certificate(&self) -> Option<CertificateInfo> {
         match self {
             Stream::Tcp(_) | Stream::Unix(_) => None,
-            Stream::Tls(stream) => {
+            Stream::Tls(stream, _) => {
                 CertificateInfo::parse(stream.get_ref().1.peer_certificates()?.first()?)
             }
         }
@@ -73,7 +73,7 @@ impl Stream {
             Stream::Tcp(stream) => Stream::Tcp(TcpStream::from_std(stream.into_std()?)?),
             Stream::Unix(stream) => Stream::Unix(UnixStream::from_std(stream.into_std()?)?),
             // TLS handshakes take place after the move.
-            Stream::Tls(_) => return Err(io::ErrorKind::Unsupported.into()),
+            Stream::Tls(..) => return Err(io::ErrorKind::Unsupported.into()),
         })
     }
 
@@ -82,7 +82,7 @@ impl Stream {
         match self {
             Stream::Tcp(stream) => stream.async_io(Interest::READABLE, || peek(stream)).await,
             Stream::Unix(stream) => stream.async_io(Interest::READABLE, || peek(stream)).await,
-            Stream::Tls(_) => Err(io::ErrorKind::Unsupported.into()),
+            Stream::Tls(..) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 }
@@ -106,7 +106,10 @@ macro_rules! delegate {
                 let $stream = Pin::new(stream);
                 $body
             }
-            Stream::Tls(stream) => {
+            Stream::Tls(stream, admission) => {
+                if let Some(admission) = admission {
+                    admission.check(stream.get_ref().1)?;
+                }
                 let $stream = Pin::new(&mut **stream);
                 $body
             }
@@ -153,7 +156,7 @@ impl AsyncWrite for Stream {
         match self {
             Stream::Tcp(stream) => stream.is_write_vectored(),
             Stream::Unix(stream) => stream.is_write_vectored(),
-            Stream::Tls(stream) => stream.is_write_vectored(),
+            Stream::Tls(stream, _) => stream.is_write_vectored(),
         }
     }
 }

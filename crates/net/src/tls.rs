@@ -20,8 +20,10 @@
 //!
 //! Files in reading order: `tls_info`, `reloading`, `x509`, `files`, `certificate_info`,
 //! `credentials`, `certificate_files`, `verifier`, `client_check`, `handshake_error`, `server`,
-//! `odd_server_name`, `handshake_limit`, `client`, `self_signed`, `presented`, `problems`.
+//! `odd_server_name`, `handshake_limit`, `client`, `self_signed`, `admission`, `presented`,
+//! `problems`.
 
+mod admission;
 mod certificate_files;
 mod certificate_info;
 mod client;
@@ -42,12 +44,14 @@ mod tls_info;
 mod verifier;
 mod x509;
 
+pub(crate) use admission::Admission;
 pub use certificate_files::CertificateFiles;
 pub use certificate_info::CertificateInfo;
 pub use client::ClientTls;
 pub use credentials::{OutdatedReason, Validity};
 pub(crate) use handshake_error::with_tls_error_text;
 pub(crate) use presented::presented_chain;
+pub use presented::{Offer, offer};
 pub use problems::{CertificateProblem, certificate_problems, presented_certificate_problems};
 pub use self_signed::{SelfSignedCertificate, self_signed_certificate};
 pub use server::{AcceptedStream, Endpoint, Security, ServerTls};

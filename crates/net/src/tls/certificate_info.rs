@@ -16,7 +16,10 @@ pub struct CertificateInfo {
     pub dns_names: Vec<String>,
     /// The IP addresses.
     pub ip_addresses: Vec<IpAddr>,
-    pub(super) serial: Vec<u8>,
+    /// The serial number.
+    pub serial: Vec<u8>,
+    /// The whole name of the owner, as it is encoded.
+    pub subject: Vec<u8>,
     /// The start of the validity, in seconds since 1970.
     pub not_before: i64,
     /// The end of the validity, in seconds since 1970.
@@ -41,6 +44,7 @@ impl CertificateInfo {
             dns_names: names.dns_names.clone(),
             ip_addresses: names.ip_addresses.iter().map(IpAddr::to_canonical).collect(),
             serial: cert.serial.clone(),
+            subject: cert.subject.clone(),
             not_before: cert.not_before,
             not_after: cert.not_after,
         }

@@ -11,12 +11,14 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, SignatureScheme};
 use tokio_rustls::{TlsConnector, TlsStream};
 
+use super::admission::Admission;
 use super::certificate_info::CertificateInfo;
 use super::credentials::{Credentials, InUse};
 use super::files::{Authorities, CertificateAndKey};
 use super::handshake_error;
 use super::tls_info::{TlsError, TlsInfo};
 use super::verifier::{AcceptAnyServer, Verifier};
+use super::x509::Usage;
 use crate::stream::Stream;
 use crate::url::Url;
 
@@ -130,7 +132,11 @@ impl ClientTls {
             *self.current.lock().unwrap_or_else(PoisonError::into_inner) = None;
             return Err(with_text(error));
         }
-        Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
+        // A member also receives messages of raft over the connections that it has opened.
+        let verifier = connector.verifier.filter(|_| self.info.is_for_peers);
+        let admission =
+            verifier.map(|it| Admission::new(&self.credentials, &it.authorities, Usage::Server));
+        Ok(Stream::Tls(Box::new(TlsStream::Client(stream)), admission))
     }
 }
 

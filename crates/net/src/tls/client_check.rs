@@ -34,6 +34,13 @@ pub(super) fn check_client_certificate(
     if !has_allowed_name(info, cert_info) {
         return Err(NOT_ALLOWED.to_owned());
     }
+    check_not_revoked(certs, revoked)
+}
+
+pub(super) fn check_not_revoked(
+    certs: &[CertificateDer<'_>],
+    revoked: Option<&RevocationList>,
+) -> Result<(), String> {
     let Some(revoked) = revoked else { return Ok(()) };
     for cert in certs {
         let cert_info =

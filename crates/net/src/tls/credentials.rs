@@ -27,6 +27,7 @@
 use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::SystemTime;
 
@@ -93,6 +94,8 @@ pub(super) struct Credentials {
     /// Only servers load this file.
     revoked: OnceLock<Reloading<RevocationList>>,
     state: Mutex<State>,
+    /// The number of changes of the authorities in use and of the revocation list.
+    changes: AtomicU64,
 }
 
 struct State {
@@ -142,6 +145,7 @@ impl Credentials {
             paths: paths(info),
             is_for_peers: info.is_for_peers,
             revoked: OnceLock::new(),
+            changes: AtomicU64::new(0),
             state: Mutex::new(State { pairs, trust }),
         })
     }
@@ -168,7 +172,22 @@ impl Credentials {
 
     /// Returns the revocation list that the file has now. Fails while it is unreadable or invalid.
     pub(super) fn revoked(&self) -> Result<Option<Arc<RevocationList>>, String> {
-        self.revoked.get().map(Reloading::try_current).transpose()
+        let Some(file) = self.revoked.get() else { return Ok(None) };
+        let (before, now) = (file.last_valid(), file.try_current()?);
+        if !Arc::ptr_eq(&before, &now) {
+            self.changes.fetch_add(1, Ordering::Release);
+        }
+        Ok(Some(now))
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
+    /// Returns the authorities in use and the last valid revocation list, as of the last reload.
+    pub(super) fn last_valid(&self) -> (Option<Arc<Authorities>>, Option<Arc<RevocationList>>) {
+        let authorities = self.state().trust.as_ref().map(|trust| Arc::clone(&trust.in_use));
+        (authorities, self.revoked.get().map(Reloading::last_valid))
     }
 
     /// Reads changed files. Also returns whether the file of authorities has changed.
@@ -193,6 +212,7 @@ impl Credentials {
             trust.as_mut().zip(in_file).is_some_and(|(trust, next)| trust.update(next, pairs));
         if let Some(trust) = trust.as_mut().filter(|_| has_changed || has_new_pair) {
             trust.withdraw(if self.is_for_peers { pairs } else { &[] });
+            self.changes.fetch_add(1, Ordering::Release);
             if has_changed {
                 trust.log_use();
             }

@@ -70,6 +70,11 @@ impl<T> Reloading<T> {
         state.logged_error.clone().map_or_else(|| Ok(Arc::clone(&state.value)), Err)
     }
 
+    /// Returns the last valid value, without a look at the files.
+    pub(super) fn last_valid(&self) -> Arc<T> {
+        Arc::clone(&self.state().value)
+    }
+
     fn state(&self) -> MutexGuard<'_, State<T>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

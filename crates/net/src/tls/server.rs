@@ -11,8 +11,9 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
 use tokio::time::timeout;
-use tokio_rustls::{TlsStream, server};
+use tokio_rustls::TlsStream;
 
+use super::admission::Admission;
 use super::certificate_info::CertificateInfo;
 use super::client_check::{check_client_certificate, check_remote_address};
 use super::credentials::{Credentials, InUse};
@@ -22,6 +23,7 @@ use super::handshake_limit::HandshakeLimit;
 use super::odd_server_name::{self, RestoringVerifier, restoring_provider};
 use super::tls_info::{TlsError, TlsInfo, ticketer};
 use super::verifier::Verifier;
+use super::x509::Usage;
 use crate::connection_limit::{RESERVED_DESCRIPTORS, descriptor_limit};
 use crate::stream::Stream;
 
@@ -268,7 +270,10 @@ impl ServerTls {
             }
             common_name = Some(Arc::from(cert_info.common_name.as_str()));
         }
-        Ok(AcceptedStream { stream: tls_stream(stream), is_tls: true, common_name })
+        let admit =
+            |it: Arc<Verifier>| Admission::new(&self.credentials, &it.authorities, Usage::Client);
+        let stream = Stream::Tls(Box::new(TlsStream::Server(stream)), acceptor.verifier.map(admit));
+        Ok(AcceptedStream { stream, is_tls: true, common_name })
     }
 
     /// Logs a rejected connection as etcd does. A client that has just closed it is logged at debug
@@ -331,10 +336,6 @@ impl ServerTls {
 struct HandshakeInfo {
     server_name: String,
     cert_info: Option<CertificateInfo>,
-}
-
-fn tls_stream(stream: server::TlsStream<Stream>) -> Stream {
-    Stream::Tls(Box::new(TlsStream::Server(stream)))
 }
 
 fn current_files(

@@ -562,7 +562,7 @@ async fn uses_changed_files_from_the_next_handshake() {
 
 /// Returns the certificate that the server has presented.
 fn presented_certificate(stream: &Stream) -> Vec<u8> {
-    let Stream::Tls(stream) = stream else { panic!("no TLS: {stream:?}") };
+    let Stream::Tls(stream, _) = stream else { panic!("no TLS: {stream:?}") };
     let (_, session) = stream.get_ref();
     session.peer_certificates().expect("the server has presented a certificate")[0].to_vec()
 }

@@ -26,7 +26,7 @@ const MAX_HINT_BYTES: usize = 60_000;
 /// Verifies the certificates of clients or of servers.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    authorities: Arc<Authorities>,
+    pub(super) authorities: Arc<Authorities>,
     /// The names of the authorities, by which clients choose their certificate.
     hints: Vec<DistinguishedName>,
     /// The allowed names. As in etcd, they apply to servers, too.

@@ -28,7 +28,7 @@ async fn each_side_refuses_to_resume_after_the_authority_has_expired() {
         let (server, client) = (server(&of_server), client(&of_client));
         connect(&server, &client).await.expect("the authority is valid");
         let (_, stream) = connect(&server, &client).await.expect("the authority is valid");
-        let Stream::Tls(stream) = stream else { panic!("no TLS: {stream:?}") };
+        let Stream::Tls(stream, _) = stream else { panic!("no TLS: {stream:?}") };
         assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
         CLOCK_OFFSET.set(DAY * 2);
         connect(&server, &client).await.expect_err("the authority has expired");
