@@ -13,8 +13,8 @@
 //! sees all of them at once, each with a value to write instead.
 //!
 //! Files in reading order: `table`, `value`, `feature_gates`, `finding`, `settings`,
-//! `command_line`, `environment`, `yaml`, `config_file`, `removed`, `old_settings`, `advice`,
-//! `help`.
+//! `command_line`, `environment`, `yaml`, `config_file`, `tls_info_keys`, `removed`,
+//! `old_settings`, `advice`, `help`.
 
 pub mod advice;
 pub mod command_line;
@@ -28,6 +28,7 @@ mod removed;
 mod secrets;
 pub mod settings;
 mod table;
+mod tls_info_keys;
 pub mod value;
 mod yaml;
 

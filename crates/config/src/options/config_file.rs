@@ -85,13 +85,13 @@ pub fn parse(text: &str) -> Settings {
     settings.file_keys = document.values.keys().cloned().collect();
     for (key, group, go_type) in OBJECTS {
         if let Err(text) = check_object(&document.values, key, group, go_type) {
-            let line = document.locations.get(key).map(|location| location.line);
+            let line = document.locations.get(&key.to_ascii_lowercase()).map(|it| it.line);
             settings.problems.push(Finding::new(text).at_line(line));
         }
     }
     for row in OPTIONS {
         let Some((key, json)) = find_value(&document.values, row) else { continue };
-        let location = document.locations.get(&key);
+        let location = document.locations.get(&key.to_ascii_lowercase());
         settings.set_line(row, location.map(|location| location.line));
         match parse_value(row, &key, json, settings.value(row.name)) {
             Ok(Some(value)) => settings.set_value(row, value, Source::File),
@@ -113,6 +113,7 @@ pub fn parse(text: &str) -> Settings {
             settings.problems.push(Finding::new(text).at_line(line));
         }
     }
+    settings.problems.extend(super::tls_info_keys::problems(&document));
     settings.problems.sort_by_key(|problem| problem.line);
     settings.old =
         document.locations.keys().filter_map(|key| old_setting(&document, key)).collect();
@@ -147,7 +148,7 @@ fn ignored_keys(document: &YamlDocument, old: &[OldSetting]) -> Vec<Finding> {
         let Some(given) = location.flag_value.as_deref().filter(|given| !given.is_empty()) else {
             continue;
         };
-        if known.contains(key) {
+        if known.iter().any(|it| it.eq_ignore_ascii_case(key)) {
             continue;
         }
         let name = match key.split_once('.') {
@@ -221,7 +222,9 @@ fn apply_file_defaults(settings: &mut Settings) {
 }
 
 /// Keys that hold objects, with the Go struct that contains them and their Go type.
-const OBJECTS: [(&str, &str, &str); 4] = [
+const OBJECTS: [(&str, &str, &str); 6] = [
+    ("ClientTLSInfo", "Config", "transport.TLSInfo"),
+    ("PeerTLSInfo", "Config", "transport.TLSInfo"),
     (CLIENT_TLS, "configJSON", "embed.securityConfig"),
     ("peer-transport-security", "configJSON", "embed.securityConfig"),
     ("socket-options", "Config", "transport.SocketOpts"),
@@ -390,6 +393,7 @@ fn go_field(row: &OptionRow, key: &str) -> String {
         ["client-transport-security" | "peer-transport-security", _] => {
             format!("securityConfig.configJSON.{key}")
         }
+        ["ClientTLSInfo" | "PeerTLSInfo", _] => format!("TLSInfo.Config.{key}"),
         ["socket-options", _] => format!("SocketOpts.Config.{key}"),
         ["discovery-config", _] => format!("DiscoveryConfig.Config.{key}"),
         ["discovery-config", _, _] => format!("ConfigSpec.Config.{key}"),

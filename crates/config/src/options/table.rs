@@ -326,7 +326,8 @@ pub const OPTIONS: &[OptionRow] = &[
     .key_path(&[CLIENT_TLS, "client-cert-file"]),
     security("client-key-file", PATH, "", "Key of that certificate.")
         .key_path(&[CLIENT_TLS, "client-key-file"]),
-    security("client-crl-file", PATH, "", "Certificate revocation list for clients.").no_key(),
+    security("client-crl-file", PATH, "", "Certificate revocation list for clients.")
+        .key_path(&["ClientTLSInfo", "CRLFile"]),
     security(
         "client-cert-allowed-hostname",
         LIST,
@@ -361,7 +362,8 @@ pub const OPTIONS: &[OptionRow] = &[
         .key_path(&[PEER_TLS, "allowed-hostname"]),
     security("peer-auto-tls", BOOL, "false", "Generate a self-signed certificate for members.")
         .key_path(&[PEER_TLS, "auto-tls"]),
-    security("peer-crl-file", PATH, "", "Certificate revocation list for members.").no_key(),
+    security("peer-crl-file", PATH, "", "Certificate revocation list for members.")
+        .key_path(&["PeerTLSInfo", "CRLFile"]),
     security(
         "peer-skip-client-san-verification",
         BOOL,
