@@ -61,6 +61,8 @@ pub enum FlagKind {
     Time,
     /// A signed number.
     Int,
+    /// A signed number of seconds, which may also be written as a duration, such as `1m30s`.
+    Seconds,
     /// An unsigned number of this many bits.
     Uint(u32),
 }
@@ -99,7 +101,7 @@ impl FlagKind {
             FlagKind::List => "strings",
             FlagKind::Bool => "",
             FlagKind::Duration | FlagKind::Time => "duration",
-            FlagKind::Int => "int",
+            FlagKind::Int | FlagKind::Seconds => "int",
             FlagKind::Uint(32) => "uint32",
             FlagKind::Uint(_) => "uint",
         }
@@ -112,7 +114,7 @@ impl FlagKind {
             FlagKind::List => FlagValue::List(Vec::new()),
             FlagKind::Bool => FlagValue::Bool(false),
             FlagKind::Duration | FlagKind::Time => FlagValue::Duration(GoDuration(0)),
-            FlagKind::Int => FlagValue::Int(0),
+            FlagKind::Int | FlagKind::Seconds => FlagValue::Int(0),
             FlagKind::Uint(_) => FlagValue::Uint(0),
         }
     }
@@ -151,6 +153,10 @@ impl FlagKind {
             FlagKind::Int => {
                 FlagValue::Int(parse_int(text).map_err(|error| strconv("ParseInt", error))?)
             }
+            FlagKind::Seconds => match GoDuration::parse(text).ok().filter(|time| time.0 > 0) {
+                Some(time) => FlagValue::Int(time.to_std().as_secs_f64().ceil() as i64),
+                None => FlagKind::Int.parse(given)?,
+            },
             FlagKind::Uint(bits) => {
                 let number = parse_uint(text, bits);
                 FlagValue::Uint(number.map_err(|error| strconv("ParseUint", error))?)

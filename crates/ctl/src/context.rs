@@ -30,6 +30,8 @@ pub(crate) struct Context {
     settings: Option<Settings>,
     /// A description of the stored context that has set flags.
     stored_context: Option<String>,
+    /// The name alone.
+    context_name: Option<String>,
     /// The start of a line of standard input, if reading it was interrupted.
     partial_line: Vec<u8>,
     line_number: usize,
@@ -50,6 +52,7 @@ impl Context {
             streams,
             settings: None,
             stored_context: None,
+            context_name: None,
             partial_line: Vec::new(),
             line_number: 0,
             is_pintle: false,
@@ -180,6 +183,7 @@ impl Context {
             let mut flags = self.flags().clone();
             let applied = contexts::apply(self, &mut flags)?;
             self.stored_context = applied.as_ref().map(|applied| applied.source.clone());
+            self.context_name = applied.as_ref().map(|applied| applied.name.clone());
             self.arguments.flags = flags;
             if self.flags().bool("debug") {
                 self.write_error_line(environment::format_flags(self.flags()))?;
@@ -200,6 +204,11 @@ impl Context {
     /// Returns the settings, if the command has read them.
     pub(crate) fn settings_in_use(&self) -> Option<&Settings> {
         self.settings.as_ref()
+    }
+
+    /// Returns the name of the stored context from which the settings in use come.
+    pub(crate) fn context_name(&self) -> Option<&str> {
+        self.context_name.as_deref()
     }
 
     /// Returns what to check if an endpoint cannot be reached.

@@ -1,7 +1,7 @@
 //! Settings under a name, for `--context`. They are in a YAML file that people may edit:
 //!
 //! ```text
-//! current: prod                                   # used without --context and --endpoints
+//! current: prod                                   # used without --context
 //! contexts:
 //!   prod:
 //!     endpoints: https://10.0.0.1:2379,https://10.0.0.2:2379
@@ -16,6 +16,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use pintle_cli::{Flags, did_you_mean};
+use pintle_client::split_endpoints;
 use serde::{Deserialize, Serialize};
 
 use crate::global_flags::GLOBAL_FLAGS;
@@ -23,6 +24,11 @@ use crate::{Context, Error};
 
 /// Global flags that are no settings of a context: passwords and tokens are not stored.
 const NOT_STORED: [&str; 4] = ["auth-jwt-token", "context", "debug", "password"];
+
+/// The settings that the current context adds to `--endpoints` of its own, besides the user. The
+/// others, such as the output format, would change what a script gets.
+const TLS_SETTINGS: [&str; 5] =
+    ["cacert", "cert", "key", "insecure-skip-tls-verify", "insecure-transport"];
 
 /// The first line of the file.
 const TITLE: &str =
@@ -113,6 +119,7 @@ impl Contexts {
 /// The context that a command uses.
 #[derive(Debug)]
 pub(crate) struct AppliedContext {
+    pub(crate) name: String,
     /// Its name and file, for messages.
     pub(crate) source: String,
     /// Its settings, including those that flags and variables have replaced.
@@ -135,14 +142,21 @@ fn is_inaccessible(path: &Path) -> bool {
 }
 
 /// Sets the global flags that were not given from a context: that of `--context`, or the current
-/// one if no cluster was given.
+/// one unless another cluster was given.
 pub(crate) fn apply(context: &Context, flags: &mut Flags) -> Result<Option<AppliedContext>, Error> {
     let name = flags.text("context").to_owned();
     let has_cluster = flags.is_given("endpoints") || flags.is_given("discovery-srv");
     let has_no_home = || file_path(context).is_none_or(|path| is_inaccessible(&path));
-    if name.is_empty() && (flags.is_given("context") || has_cluster || has_no_home()) {
+    if name.is_empty() && (flags.is_given("context") || has_no_home()) {
         return Ok(None);
     }
+    let takes_only_access = name.is_empty() && has_cluster;
+    if takes_only_access && !needs_current_context(context, flags) {
+        return Ok(None);
+    }
+    let has_identity = flags.is_given("cert") || flags.is_given("auth-jwt-token");
+    let is_for_access =
+        |flag: &str| TLS_SETTINGS.contains(&flag) || (flag == "user" && !has_identity);
     let contexts = Contexts::read(context)?;
     let name = match (name, &contexts.current) {
         (name, Some(current)) if name.is_empty() => current.clone(),
@@ -155,14 +169,37 @@ pub(crate) fn apply(context: &Context, flags: &mut Flags) -> Result<Option<Appli
         let value = text_of(value);
         // A given cluster replaces the whole address of the context.
         let is_replaced = has_cluster && (flag == "endpoints" || flag.starts_with("discovery-srv"));
-        if value.is_empty() || flags.is_given(flag) || is_replaced {
+        let is_left_out = is_replaced || (takes_only_access && !is_for_access(flag));
+        if value.is_empty() || flags.is_given(flag) || is_left_out {
             continue;
         }
         flags
             .set_text(flag, value.as_ref())
             .map_err(|reason| Error::bad_arguments(format!("{source}: {flag}: {reason}")))?;
     }
-    Ok(Some(AppliedContext { source, settings }))
+    Ok(Some(AppliedContext { name, source, settings }))
+}
+
+/// Returns whether all given endpoints are those of the current context. A command with `--cacert`
+/// brings its own settings.
+fn needs_current_context(context: &Context, flags: &Flags) -> bool {
+    let contexts = Contexts::read(context).unwrap_or_default();
+    let Some(settings) = contexts.current.as_ref().and_then(|it| contexts.contexts.get(it)) else {
+        return false;
+    };
+    // The scheme must be the same too, or the context's password might be sent without TLS.
+    let has_tls = ["cacert", "cert"].iter().any(|flag| settings.contains_key(*flag));
+    let url = |endpoint: &String| match endpoint.trim_end_matches('/') {
+        url if url.contains("://") => url.to_owned(),
+        address => format!("{}://{address}", if has_tls { "https" } else { "http" }),
+    };
+    let stored = split_endpoints(&[settings.get("endpoints").map(text_of).unwrap_or_default()]);
+    let is_own = |given: &String| stored.iter().any(|own| url(own) == url(given));
+    let given = split_endpoints(flags.list("endpoints"));
+    !given.is_empty()
+        && given.iter().all(is_own)
+        && !flags.is_given("cacert")
+        && !flags.is_given("discovery-srv")
 }
 
 /// Warns a command of the v2 API, which uses no context, of one that [`apply`] would use.

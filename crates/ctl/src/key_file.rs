@@ -25,6 +25,10 @@ use serde::{Deserialize, Serialize};
 
 const VERSION: u64 = 1;
 
+/// The advice for a list whose values are not meant to be base64.
+pub(crate) const PLAIN_VALUES: &str = "If the values are plain text, run \
+    `jq 'map(.value |= @base64)' FILE | pintle import --overwrite -`";
+
 /// A part of a file.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Item {
@@ -33,6 +37,8 @@ pub(crate) enum Item {
     Key(PutRequest),
     /// The next key has flags, a namespace or a partition of Consul, for which there is no place.
     Flags,
+    /// The next value was decoded as base64, although its list may not be from Consul.
+    GuessedBase64,
     /// The next key has no value in the output of etcdctl: it is empty, or was not asked for.
     NoValue,
     /// The next key takes the place of an earlier one with its name, as in `consul kv import`,

@@ -1,13 +1,19 @@
 //! The commands that set a cluster up. They exist only under the name `pintle`.
 //!
-//! Files in reading order: `dev`, `authority`, `host`, `folder`, `init`, `cert`.
+//! Files in reading order: `dev`, `authority`, `host`, `files`, `register`, `folder`, `steps`,
+//! `init`, `own_contexts`, `cluster`, `cert`.
 
 mod authority;
 mod cert;
+mod cluster;
 mod dev;
+mod files;
 mod folder;
 mod host;
 mod init;
+mod own_contexts;
+mod register;
+mod steps;
 
 use std::path::Path;
 
@@ -15,6 +21,7 @@ use pintle_cli::program::Program;
 
 use crate::Error;
 use crate::commands::{Command, OWN_PROGRAM, Run};
+pub(crate) use cluster::add_users_of_hosts;
 
 pub(crate) static PROGRAM: Program<Run> = Program {
     root: Command {
@@ -32,7 +39,7 @@ fn at(path: &Path) -> impl Fn(std::io::Error) -> Error {
 }
 
 /// Returns a path as one word for a shell.
-fn shell_word(path: &Path) -> String {
+pub(crate) fn shell_word(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
@@ -42,5 +49,9 @@ fn random_hex<const BYTES: usize>() -> Result<String, Error> {
     let mut bytes = [0; BYTES];
     getrandom::fill(&mut bytes)
         .map_err(|error| Error::failed(format!("no random numbers: {error}")))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex(&bytes))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -9,6 +9,7 @@ use pintle_proto::etcdserverpb::{
 };
 
 use crate::Cluster;
+use crate::probe::NOT_ALLOWED;
 
 /// The number of users whose roles are read.
 const MAX_USERS: usize = 200;
@@ -36,7 +37,11 @@ impl Access {
 /// Reads users and roles.
 pub(crate) async fn examine(client: &ClusterClient) -> Option<Access> {
     let status = client.read(&AuthStatusRequest {});
-    let is_enabled = status.await.ok().map(|status| status.enabled);
+    let is_enabled = match status.await {
+        Ok(status) => Some(status.enabled),
+        Err(pintle_client::Error::Status { code, .. }) if NOT_ALLOWED.contains(&code) => Some(true),
+        Err(_) => None,
+    };
     let users = client.read(&AuthUserListRequest {});
     let Ok(users) = users.await else {
         return Some(Access { is_enabled, ..Access::default() });
@@ -50,6 +55,19 @@ pub(crate) async fn examine(client: &ClusterClient) -> Option<Access> {
     let roles = client.read(&AuthRoleListRequest {});
     let roles = roles.await.ok()?.roles;
     Some(Access { is_enabled, users: Some(users_with_roles), roles })
+}
+
+/// Returns the words of `status` about authentication.
+pub(crate) fn summary(cluster: &Cluster) -> &'static str {
+    let Some(access) = &cluster.access else { return "unknown without a working leader" };
+    // etcd 3.4 does not tell, but cannot turn it on without this user.
+    let lacks_root =
+        |users: &Vec<(String, _)>| users.len() < MAX_USERS && users.iter().all(|it| it.0 != "root");
+    match access.is_enabled {
+        Some(true) => "on",
+        None if !access.users.as_ref().is_some_and(lacks_root) => "unknown",
+        _ => "off, so every client may read and change everything",
+    }
 }
 
 /// Returns the findings about users and roles.

@@ -87,6 +87,8 @@ pub struct Cluster {
     now: i64,
     /// Whether the user has set `ETCDCTL_ENDPOINTS`, beside which the flag is an error.
     pub has_endpoints_variable: bool,
+    /// The value of `--context` for printed commands, quoted for a shell.
+    pub context: Option<String>,
 }
 
 impl Cluster {
@@ -166,9 +168,11 @@ impl Cluster {
 
     /// Returns a command line for an endpoint.
     fn command_at(&self, endpoint: &str, command: &str) -> String {
+        let context =
+            self.context.as_ref().map(|it| format!(" --context={it}")).unwrap_or_default();
         match self.has_endpoints_variable {
-            true => format!("ETCDCTL_ENDPOINTS={endpoint} pintle {command}"),
-            false => format!("pintle --endpoints={endpoint} {command}"),
+            true => format!("ETCDCTL_ENDPOINTS={endpoint} pintle{context} {command}"),
+            false => format!("pintle{context} --endpoints={endpoint} {command}"),
         }
     }
 }

@@ -41,6 +41,7 @@ impl Cluster {
         }
         text += &format!("\nLeader:  {}\n", self.describe_leader());
         text += &format!("Alarms:  {}\n", self.describe_alarms());
+        text += &format!("Auth:    {}\n", crate::access::summary(self));
         text += &format!("Backup:  {}\n", backups::summary(self));
         if let Some(lines) = way_back::summary(self) {
             text += &format!("Return:  {}\n", lines.join("\n         "));

@@ -24,6 +24,9 @@ pub(super) const COMMAND: Command = Command {
         Command {
             usage: "enable",
             short: "Makes clients log in; needs the user root",
+            long: "Makes clients log in; needs the user root.\n\
+                   With a certificate in a directory of `pintle init`, it also creates the missing \
+                   users of the hosts.",
             run: Some(|context| Box::pin(enable(context))),
             ..Command::EMPTY
         },
@@ -47,6 +50,7 @@ pub(super) const COMMAND: Command = Command {
 async fn enable(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "auth enable command does not accept any arguments")?;
     let client = context.client().await?;
+    crate::setup::add_users_of_hosts(&client, context.flags().path("cert").as_ref()).await?;
     loop {
         match client.write(&AuthEnableRequest {}).await {
             Ok(_) => return context.write_line("Authentication Enabled"),

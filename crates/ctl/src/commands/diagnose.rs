@@ -62,6 +62,9 @@ pub(super) async fn examine(context: &mut Context, checks: Checks) -> Result<Clu
     let mut cluster =
         pintle_diagnose::examine(&connector, timeout, checks).await.map_err(not_examined)?;
     cluster.has_endpoints_variable = context.variable("ETCDCTL_ENDPOINTS").is_some();
+    // Beside its variable, the flag would be an error.
+    let name = context.context_name().filter(|_| context.variable("ETCDCTL_CONTEXT").is_none());
+    cluster.context = name.map(|name| crate::setup::shell_word(name.as_ref()));
     Ok(cluster)
 }
 

@@ -67,7 +67,13 @@ async fn run(context: &mut Context) -> Result<(), Error> {
              `pintle user get {name} --detail`, and end one with `pintle role revoke-permission`."
         ))?;
     }
-    if !prefix.ends_with(b"/") {
+    if let Some(star) = prefix.iter().position(|byte| *byte == b'*') {
+        context.write_error_line(format_args!(
+            "Warning: the star is a part of the prefix, and no wildcard. To allow all keys that \
+             begin with {}, repeat the command with that prefix.",
+            quote(&prefix[..star])
+        ))?;
+    } else if !prefix.ends_with(b"/") {
         let other = quote(&[&prefix[..], b"le"].concat());
         context.write_error_line(format_args!(
             "Warning: without a slash at its end, the prefix also covers keys like {other}."

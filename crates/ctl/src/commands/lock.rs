@@ -48,7 +48,7 @@ pub(super) const COMMAND: Command = Command {
         KILL_ON_LOSS,
         flag(
             "ttl",
-            FlagKind::Int,
+            FlagKind::Seconds,
             "10",
             "seconds until the lock is released if this program dies or is cut off",
         ),

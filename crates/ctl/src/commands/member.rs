@@ -18,6 +18,8 @@ use crate::{Context, Error};
 pub(super) const COMMAND: Command = Command {
     usage: "member <subcommand>",
     short: "Shows and changes the members of the cluster",
+    long: "Shows and changes the members of the cluster.\n\
+           `pintle member` takes the name of a member as well as its ID.",
     group: MAINTENANCE,
     commands: &[
         Command {
@@ -104,7 +106,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
 }
 
 async fn remove(context: &mut Context) -> Result<(), Error> {
-    let id = member_id(context)?;
+    let id = member_id(context).await?;
     let client = context.client().await?;
     let request = MemberRemoveRequest { id };
     let reply = client.write(&request).await?;
@@ -112,7 +114,7 @@ async fn remove(context: &mut Context) -> Result<(), Error> {
 }
 
 async fn update(context: &mut Context) -> Result<(), Error> {
-    let id = member_id(context)?;
+    let id = member_id(context).await?;
     let peer_urls = peer_urls(context)?;
     let client = context.client().await?;
     let request = MemberUpdateRequest { id, peer_urls: split_urls(&peer_urls)? };
@@ -129,19 +131,34 @@ async fn list(context: &mut Context) -> Result<(), Error> {
 }
 
 async fn promote(context: &mut Context) -> Result<(), Error> {
-    let id = member_id(context)?;
+    let id = member_id(context).await?;
     let client = context.client().await?;
     let request = MemberPromoteRequest { id };
     let reply = client.write(&request).await?;
     context.print(&MemberChange::promoted(id, reply)).await
 }
 
-/// Returns the id that is the only argument.
-fn member_id(context: &Context) -> Result<u64, Error> {
-    let [id] = exactly(context.arguments(), "member ID is not provided")?;
-    parse_uint(&id, 16).map_err(|reason| {
-        Error::bad_arguments(format!("bad member ID arg ({reason}), expecting ID in Hex"))
-    })
+/// Returns the id of the member in the only argument. Under the name `pintle`, that may be a name.
+/// A name such as `a` is also a valid id, so an existing id comes first.
+async fn member_id(context: &mut Context) -> Result<u64, Error> {
+    let [word] = exactly(context.arguments(), "member ID is not provided")?;
+    let id = parse_uint(&word, 16);
+    if !context.is_pintle {
+        let bad = |reason| format!("bad member ID arg ({reason}), expecting ID in Hex");
+        return id.map_err(|reason| Error::bad_arguments(bad(reason)));
+    }
+    // A member that has healed has a new id, which an outdated list would lack.
+    let members =
+        context.client().await?.read(&MemberListRequest { linearizable: true }).await?.members;
+    let named: Vec<_> = members.iter().filter(|it| it.name == word && !word.is_empty()).collect();
+    match (id, named.as_slice()) {
+        (Ok(id), _) if named.is_empty() || members.iter().any(|member| member.id == id) => Ok(id),
+        (_, [member]) => Ok(member.id),
+        _ => Err(Error::bad_arguments(format!(
+            "{} members have the name {word:?}: give an ID of `pintle member list`",
+            named.len()
+        ))),
+    }
 }
 
 /// Returns `--peer-urls` as given.

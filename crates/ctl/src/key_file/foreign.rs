@@ -56,7 +56,13 @@ impl ConsulKey {
         {
             return Err(format!("an element has the unknown field {other:?}, and no \"value\""));
         }
-        let value = from_base64("value", self.text("value")?)?;
+        let value = from_base64("value", self.text("value")?).map_err(|error| {
+            if self.field("flags").is_some() {
+                error
+            } else {
+                format!("{error}. {}", super::PLAIN_VALUES)
+            }
+        })?;
         Ok(PutRequest { key: self.text("key")?.to_owned().into(), value, ..PutRequest::default() })
     }
 
@@ -67,6 +73,8 @@ impl ConsulKey {
         }
         if self.field("value").is_none() {
             take(Ok(Item::NoValue))?;
+        } else if self.field("flags").is_none() {
+            take(Ok(Item::GuessedBase64))?;
         }
         let scope = ["partition", "namespace"]
             .map(|name| self.field(name).filter(|_| is_set(name)).cloned());

@@ -22,6 +22,9 @@ peer-transport-security:
   key-file: /etc/etcd/pki/peer.key
   trusted-ca-file: /etc/etcd/pki/peer-ca.crt
   client-cert-auth: true
+# The certificates that `pintle cert revoke` has withdrawn. etcd reads these two keys too.
+ClientTLSInfo: {CRLFile: /etc/etcd/pki/revoked.crl}
+PeerTLSInfo: {CRLFile: /etc/etcd/pki/revoked.crl}
 
 # Old versions of keys are deleted after this time. For Kubernetes, which does that itself, set 0.
 auto-compaction-retention: 1h
@@ -30,7 +33,7 @@ auto-compaction-retention: 1h
 # backup-url: file:///mnt/backups/etcd
 # backup-key-file: /etc/etcd/pki/backup.key
 
-# A member that has lost its data gets a new copy from the others, for which it acts as root.
+# A member that has lost its data gets a new copy from the others, as the user in join.crt.
 auto-rejoin: $REJOIN
 join-cert: /etc/etcd/pki/join.crt
 join-key: /etc/etcd/pki/join.key

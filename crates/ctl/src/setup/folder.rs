@@ -1,191 +1,337 @@
 //! The folder that `init` writes and `cert` maintains.
 //!
 //! ```text
+//!  register.json   the issued certificates, and the state of a rotation
 //!  authority/      ca.crt and peer-ca.crt with their keys, and backup.key
 //!  hosts/NAME/     the content of /etc/etcd on a member
 //!  clients/NAME/   ca.crt, client.crt and client.key of a user
+//!  revoked/        the directories of those whose certificates were revoked
 //! ```
 //!
 //! The guarantee: a directory appears whole or not at all, replaces nothing, and only its owner can
-//! read it. Only the certificates `peer.crt` are signed by the authority that peer ports trust.
+//! read it. Only the certificates `peer.crt` are signed by the authority that peer ports trust. No
+//! key of the backups is ever dropped.
 
-use std::fs;
-use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use pintle_net::CertificateInfo;
+use rcgen::KeyPair;
+
 use super::authority::{Authority, addresses, read_bundle, read_certificate};
+use super::files::{create_whole, directories, read, write};
 use super::host::Host;
+use super::register::{Holder, Kind, Register, Rotation};
 use super::{at, random_hex, shell_word};
 use crate::Error;
 
-pub(super) const CLIENT_CA: &str = "authority/ca.crt";
-pub(super) const PEER_CA: &str = "authority/peer-ca.crt";
-const BACKUP_KEY: &str = "authority/backup.key";
-/// The commands that unpack the folder of a host, without replacing a file, and start its member.
-const START: &str = "\
-START='mkdir -p /etc/etcd && tar -C /etc/etcd -xk && chown -R etcd: /etc/etcd &&
-         systemctl enable pintle && systemctl restart --no-block pintle'";
+/// The files of the authorities, which have the same names wherever they are trusted.
+pub(super) const CLIENT_CA: &str = "ca.crt";
+pub(super) const PEER_CA: &str = "peer-ca.crt";
+pub(super) const BACKUP_KEY: &str = "authority/backup.key";
+pub(super) const CONFIG: &str = "etcd.conf.yml";
+pub(super) const REVOCATION_LIST: &str = "pki/revoked.crl";
 
-pub(super) struct Folder(pub(super) PathBuf);
+pub(super) struct Folder {
+    pub(super) path: PathBuf,
+    pub(super) register: Register,
+    /// Keeps two commands from overwriting each other's records.
+    _lock: File,
+}
+
+/// The place of a certificate, whose key is beside it.
+pub(super) struct CertificateFile {
+    pub(super) holder: Holder,
+    pub(super) path: PathBuf,
+    pub(super) authority: &'static str,
+}
+
+impl CertificateFile {
+    /// Returns the certificates that a holder has in a directory.
+    pub(super) fn all_of(holder: &Holder, dir: &Path) -> Vec<Self> {
+        let files: &[_] = match holder.kind {
+            Kind::Host => &[
+                ("pki/server.crt", CLIENT_CA),
+                ("pki/peer.crt", PEER_CA),
+                ("pki/join.crt", CLIENT_CA),
+            ],
+            _ => &[("client.crt", CLIENT_CA)],
+        };
+        let place = |&(file, authority)| Self {
+            holder: holder.clone(),
+            path: dir.join::<&str>(file),
+            authority,
+        };
+        files.iter().map(place).collect()
+    }
+
+    /// Returns the file with the authorities that the holder trusts on the same connections.
+    pub(super) fn trusted(&self) -> PathBuf {
+        self.path.with_file_name(self.authority)
+    }
+
+    pub(super) fn is_for_server(&self) -> bool {
+        self.holder.kind == Kind::Host && !self.path.ends_with("join.crt")
+    }
+}
+
+/// Returns the user as which a host heals itself. No application can have a name with an `@`.
+pub(super) fn host_user(name: &str) -> String {
+    format!("host@{name}")
+}
+
+pub(super) fn create_authorities(dir: &Path) -> Result<(), Error> {
+    Authority::create(&dir.join(CLIENT_CA), "clients")?;
+    Authority::create(&dir.join(PEER_CA), "peers")
+}
 
 impl Folder {
+    /// Begins a folder in an empty directory.
+    pub(super) fn create(path: &Path) -> Result<Self, Error> {
+        create_authorities(&path.join("authority"))?;
+        let mut folder = Self::lock(path)?;
+        folder.register.is_complete = true;
+        folder.add_backup_key().map(|()| folder)
+    }
+
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
-        match path.join("hosts").try_exists().map_err(at(path))? {
-            true => Ok(Self(path.to_owned())),
-            false => {
-                Err(Error::failed(format!("{} is no folder of `pintle init`", path.display())))
-            }
+        if path.join("hosts").try_exists().map_err(at(path))? {
+            return Self::lock(path);
         }
+        Err(Error::failed(format!(
+            "{} is no folder of `pintle init`. If that is lost, see docs/operate/certificates.md",
+            path.display()
+        )))
     }
 
-    pub(super) fn create_authorities(&self) -> Result<(), Error> {
-        Authority::create(&self.0.join(CLIENT_CA), "clients")?;
-        Authority::create(&self.0.join(PEER_CA), "peers")?;
-        write(&self.0.join(BACKUP_KEY), &(random_hex::<32>()? + "\n"))
+    fn lock(path: &Path) -> Result<Self, Error> {
+        let lock = File::open(path).map_err(at(path))?;
+        // Some file systems cannot lock a directory.
+        let _ = lock.lock();
+        let path = path.components().as_path().to_owned();
+        Ok(Self { register: Register::read(&path)?, path, _lock: lock })
     }
 
-    /// Fails if a host or a client does not trust an authority, which may be another cluster's.
-    pub(super) fn check_authority(&self, name: &str) -> Result<(), Error> {
-        let path = self.0.join(name);
-        let own = read_bundle(&path)?.remove(0);
-        for (issued, _) in self.certificates()?.iter().filter(|(_, authority)| *authority == name) {
-            let copy = issued.with_file_name(path.file_name().unwrap_or_default());
-            if copy.exists() && !read_bundle(&copy)?.contains(&own) {
+    pub(super) fn save(&self) -> Result<(), Error> {
+        self.register.write(&self.path)
+    }
+
+    /// Returns its path as a word of a command.
+    pub(super) fn word(&self) -> String {
+        shell_word(&self.path)
+    }
+
+    pub(super) fn authority_path(&self, name: &str) -> PathBuf {
+        self.path.join("authority").join(name)
+    }
+
+    pub(super) fn authority(&self, name: &str) -> Result<Authority, Error> {
+        let path = self.authority_path(name);
+        if path.exists() {
+            return Authority::open(&path);
+        }
+        Err(Error::failed(format!(
+            "{} is missing: put the authorities back. If they are lost, run `pintle cert rotate {}`",
+            path.display(),
+            self.word()
+        )))
+    }
+
+    /// Returns an authority, unless a host or a client does not trust it.
+    pub(super) fn checked_authority(&self, name: &str) -> Result<Authority, Error> {
+        let own = self.authority(name)?;
+        for copy in self.trusting_files(name)? {
+            if read_bundle(&copy)?.iter().all(|(_, subject)| *subject != own.info.subject) {
                 return Err(Error::failed(format!(
-                    "{} differs from {}: one of them belongs to another cluster",
-                    path.display(),
+                    "{} differs from {}: one of them belongs to another cluster, or is from before \
+                     a rotation",
+                    self.authority_path(name).display(),
                     copy.display()
                 )));
             }
         }
+        Ok(own)
+    }
+
+    /// Fails if a new certificate of an authority would not work.
+    pub(super) fn check_can_issue(&self, name: &str) -> Result<(), Error> {
+        if self.checked_authority(name)?.has_expired() {
+            let remedy = format!("run `pintle cert renew {}` first", self.word());
+            return Err(Error::failed(format!("the authority has expired: {remedy}")));
+        }
         Ok(())
     }
 
-    pub(super) fn authority(&self, name: &str) -> Result<Authority, Error> {
-        Authority::open(&self.0.join(name))
+    /// Fails while clients may not trust the authority that would sign for a host.
+    pub(super) fn check_clients_are_ready(&self) -> Result<(), Error> {
+        if self.register.rotation == Some(Rotation::ClientKeys) {
+            let remedy = format!("go on with `pintle cert rotate {}` first", self.word());
+            return Err(Error::failed(format!("a rotation waits for the clients: {remedy}")));
+        }
+        Ok(())
+    }
+
+    /// Returns the existing files of hosts and clients that list an authority.
+    pub(super) fn trusting_files(&self, name: &str) -> Result<Vec<PathBuf>, Error> {
+        let issued = self.certificates()?.into_iter().filter(|file| file.authority == name);
+        let mut files: Vec<_> =
+            issued.map(|file| file.trusted()).filter(|it| it.exists()).collect();
+        files.dedup();
+        Ok(files)
+    }
+
+    /// Returns the authorities for a new host or client. A rotation needs the old ones too.
+    pub(super) fn trusted_text(&self, name: &str) -> Result<String, Error> {
+        match self.register.rotation {
+            Some(_) => read(&self.host_dir(&self.hosts()?[0].name).join("pki").join(name)),
+            None => read(&self.authority_path(name)),
+        }
     }
 
     pub(super) fn host_dir(&self, name: &str) -> PathBuf {
-        self.0.join("hosts").join(name)
+        self.path.join("hosts").join(name)
     }
 
     pub(super) fn client_dir(&self, name: &str) -> PathBuf {
-        self.0.join("clients").join(name)
+        self.path.join("clients").join(name)
     }
 
-    pub(super) fn add_client(&self, name: &str) -> Result<(), Error> {
-        let authority = self.authority(CLIENT_CA)?;
-        create_whole(&self.client_dir(name), |dir| {
-            write(&dir.join("ca.crt"), &authority.pem)?;
-            authority.issue(&dir.join("client.crt"), name, Vec::new())
-        })
+    /// Writes a new key and its certificate. Only that of a server gets the addresses.
+    pub(super) fn issue(
+        &mut self,
+        file: &CertificateFile,
+        addresses: Vec<String>,
+    ) -> Result<(), Error> {
+        let Holder { kind, name } = &file.holder;
+        let has_host_users = self.register.is_complete || self.register.rotation.is_some();
+        let (common_name, addresses) = match kind {
+            // This must never be a user, because etcd's gateway can lend it to its clients.
+            Kind::Host if file.is_for_server() => (format!("member {name}"), addresses),
+            Kind::Host if has_host_users => (host_user(name), Vec::new()),
+            Kind::Host => ("root".to_owned(), Vec::new()),
+            Kind::Admin | Kind::Client => (name.clone(), Vec::new()),
+            Kind::Gateway => (String::new(), Vec::new()),
+        };
+        let key = KeyPair::generate()?;
+        let text = self.authority(file.authority)?.sign(&key, &common_name, addresses)?;
+        self.store(&[(file, text)])?;
+        write(&file.path.with_extension("key"), key.serialize_pem())
     }
 
-    pub(super) fn add_host(&self, host: &Host, config: &str) -> Result<(), Error> {
-        let (clients, peers) = (self.authority(CLIENT_CA)?, self.authority(PEER_CA)?);
-        // No application can have a name with a space.
-        let name = format!("member {}", host.name);
-        let addresses = vec![host.address.clone(), "127.0.0.1".to_owned()];
+    /// Records certificates, and then writes them.
+    pub(super) fn store(
+        &mut self,
+        certificates: &[(&CertificateFile, String)],
+    ) -> Result<(), Error> {
+        for (file, text) in certificates {
+            let info = CertificateInfo::from_pem(text.as_bytes()).expect("it was just signed");
+            self.register.add(&file.holder, &info.serial);
+        }
+        self.save()?;
+        certificates.iter().try_for_each(|(file, text)| write(&file.path, text))
+    }
+
+    /// Writes all keys, certificates and trusted authorities of a holder into a directory.
+    pub(super) fn fill(
+        &mut self,
+        holder: &Holder,
+        dir: &Path,
+        addresses: &[String],
+    ) -> Result<(), Error> {
+        for file in CertificateFile::all_of(holder, dir) {
+            write(&file.trusted(), self.trusted_text(file.authority)?)?;
+            self.issue(&file, addresses.to_vec())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_client(&mut self, holder: &Holder) -> Result<(), Error> {
+        create_whole(&self.client_dir(&holder.name), |dir| self.fill(holder, dir, &[]))
+    }
+
+    pub(super) fn add_host(&mut self, host: &Host, config: &str) -> Result<(), Error> {
+        // A list that was fetched from a host can have more than the register.
+        let other = self.hosts().ok().filter(|_| !self.register.is_complete);
+        let other =
+            other.and_then(|it| fs::read(self.host_dir(&it[0].name).join(REVOCATION_LIST)).ok());
+        let list = other.map_or_else(|| self.revocation_list(), Ok)?;
         create_whole(&self.host_dir(&host.name), |dir| {
-            write(&dir.join("etcd.conf.yml"), config)?;
-            write(&dir.join("pki/ca.crt"), &clients.pem)?;
-            write(&dir.join("pki/peer-ca.crt"), &peers.pem)?;
-            write(&dir.join("pki/backup.key"), &read(&self.0.join(BACKUP_KEY))?)?;
-            clients.issue(&dir.join("pki/join.crt"), "root", Vec::new())?;
-            clients.issue(&dir.join("pki/server.crt"), &name, addresses.clone())?;
-            peers.issue(&dir.join("pki/peer.crt"), &name, addresses)
+            write(&dir.join(CONFIG), config)?;
+            write(&dir.join("pki/backup.key"), read(&self.path.join(BACKUP_KEY))?)?;
+            write(&dir.join(REVOCATION_LIST), list)?;
+            self.fill(&Holder::new(Kind::Host, &host.name), dir, &host.certified_addresses())
         })
     }
 
-    /// Returns the members, with the addresses in their certificates.
+    fn revocation_list(&self) -> Result<Vec<u8>, Error> {
+        self.authority(CLIENT_CA)?.revocation_list(self.register.revoked_serials()?)
+    }
+
+    pub(super) fn write_revocation_lists(&self) -> Result<(), Error> {
+        let list = self.revocation_list()?;
+        let path = |host: &Host| self.host_dir(&host.name).join(REVOCATION_LIST);
+        self.hosts()?.iter().try_for_each(|host| write(&path(host), &list))
+    }
+
+    /// Makes a new key the one that encrypts backups.
+    pub(super) fn add_backup_key(&self) -> Result<(), Error> {
+        self.merge_backup_keys(vec![random_hex::<32>()?])
+    }
+
+    /// Gives each key file of the folder these lines, followed by those of all key files.
+    pub(super) fn merge_backup_keys(&self, mut lines: Vec<String>) -> Result<(), Error> {
+        let hosts = directories(&self.path.join("hosts"))?;
+        let mut paths = vec![self.path.join(BACKUP_KEY)];
+        paths.extend(hosts.iter().map(|name| self.host_dir(name).join("pki/backup.key")));
+        for path in paths.iter().filter(|path| path.exists()) {
+            for line in read(path)?.lines().map(str::to_owned) {
+                if !lines.contains(&line) {
+                    lines.push(line);
+                }
+            }
+        }
+        if lines.is_empty() {
+            let remedy = "copy /etc/etcd/pki/backup.key from a host there";
+            return Err(Error::failed(format!("{} is missing: {remedy}", paths[0].display())));
+        }
+        paths.iter().try_for_each(|path| write(path, lines.join("\n") + "\n"))
+    }
+
+    /// Returns the members, with the addresses in their certificates. There is at least one.
     pub(super) fn hosts(&self) -> Result<Vec<Host>, Error> {
         let mut hosts = Vec::new();
-        for name in directories(&self.0.join("hosts"))? {
+        for name in directories(&self.path.join("hosts"))? {
             let info = read_certificate(&self.host_dir(&name).join("pki/peer.crt"))?;
-            hosts.push(Host {
-                name,
-                address: addresses(&info).into_iter().next().unwrap_or_default(),
-            });
+            let address = addresses(&info).into_iter().next().unwrap_or_default();
+            // Both go into printed commands, and the files may come from a host.
+            hosts.push(Host::parse(&format!("{name}={address}"), &[])?);
+        }
+        if hosts.is_empty() {
+            return Err(Error::failed("the directory hosts has no member"));
         }
         Ok(hosts)
     }
 
-    /// Returns the issued certificates, each with its authority.
-    pub(super) fn certificates(&self) -> Result<Vec<(PathBuf, &'static str)>, Error> {
-        let mut found = Vec::new();
-        for name in directories(&self.0.join("hosts"))? {
-            for (file, authority) in
-                [("server.crt", CLIENT_CA), ("peer.crt", PEER_CA), ("join.crt", CLIENT_CA)]
-            {
-                found.push((self.host_dir(&name).join("pki").join(file), authority));
-            }
-        }
-        for name in directories(&self.0.join("clients"))? {
-            found.push((self.client_dir(&name).join("client.crt"), CLIENT_CA));
-        }
-        Ok(found)
+    /// Returns all who have a directory, the hosts first.
+    pub(super) fn holders(&self) -> Result<Vec<Holder>, Error> {
+        let [hosts, clients] = ["hosts", "clients"].map(|dir| directories(&self.path.join(dir)));
+        let hosts = hosts?.into_iter().map(|name| Holder::new(Kind::Host, &name));
+        Ok(hosts.chain(clients?.iter().map(|name| self.register.client(name))).collect())
     }
 
-    /// Returns the commands that install and start some members.
-    pub(super) fn start_commands(&self, hosts: &[Host]) -> String {
-        format!("     {START}\n{}", self.copy_commands(hosts, "etcd.conf.yml pki", "\"$START\""))
+    /// Returns the names of the administrators.
+    pub(super) fn admins(&self) -> Result<Vec<String>, Error> {
+        Ok(self
+            .holders()?
+            .into_iter()
+            .filter(|it| it.kind == Kind::Admin)
+            .map(|it| it.name)
+            .collect())
     }
 
-    /// Returns a line for each host, which sends some of its files to a command there.
-    pub(super) fn copy_commands(&self, hosts: &[Host], files: &str, command: &str) -> String {
-        let line = |Host { name, address }: &Host| {
-            let dir = shell_word(&self.host_dir(name));
-            format!("     tar -C {dir} -c {files} | ssh root@{address} {command}")
-        };
-        hosts.iter().map(line).collect::<Vec<_>>().join("\n")
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateFile>, Error> {
+        let files_of =
+            |holder: &Holder| CertificateFile::all_of(holder, &self.path.join(holder.dir()));
+        Ok(self.holders()?.iter().flat_map(files_of).collect())
     }
-}
-
-/// Fills a hidden directory, and renames it to a path that is missing or an empty directory.
-pub(super) fn create_whole(
-    path: &Path,
-    fill: impl FnOnce(&Path) -> Result<(), Error>,
-) -> Result<(), Error> {
-    if path.exists() && !fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()) {
-        return Err(Error::failed(format!(
-            "{} exists already, and nothing was changed",
-            path.display()
-        )));
-    }
-    let parent = create_parent(path)?;
-    let private = fs::Permissions::from_mode(0o700);
-    let hidden =
-        tempfile::Builder::new().permissions(private).tempdir_in(&parent).map_err(at(&parent))?;
-    fill(hidden.path())?;
-    fs::rename(hidden.path(), path).map_err(at(path))?;
-    fs::File::open(&parent).and_then(|dir| dir.sync_all()).map_err(at(&parent))
-}
-
-fn create_parent(path: &Path) -> Result<PathBuf, Error> {
-    let mut parent = std::path::absolute(path).map_err(at(path))?;
-    parent.pop();
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(&parent).map_err(at(&parent))?;
-    Ok(parent)
-}
-
-/// Writes a file that only its owner can read, in one step.
-pub(super) fn write(path: &Path, text: &str) -> Result<(), Error> {
-    let mut file = tempfile::NamedTempFile::new_in(create_parent(path)?).map_err(at(path))?;
-    file.write_all(text.as_bytes()).and_then(|()| file.as_file().sync_all()).map_err(at(path))?;
-    file.persist(path).map(drop).map_err(|failure| at(path)(failure.error))
-}
-
-pub(super) fn read(path: &Path) -> Result<String, Error> {
-    Ok(fs::read_to_string(path).map_err(at(path))?.trim_start_matches('\u{feff}').to_owned())
-}
-
-/// Returns the sorted names of the directories in one, without hidden ones.
-fn directories(dir: &Path) -> Result<Vec<String>, Error> {
-    let entries =
-        fs::read_dir(dir).map_err(at(dir))?.flatten().filter(|entry| entry.path().is_dir());
-    let mut names: Vec<_> = entries.map(|entry| entry.file_name().display().to_string()).collect();
-    names.retain(|name| !name.starts_with('.'));
-    names.sort();
-    Ok(names)
 }

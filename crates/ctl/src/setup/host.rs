@@ -37,7 +37,17 @@ impl Host {
         Ok(Self { name: name.to_owned(), address })
     }
 
-    fn in_url(&self) -> String {
+    /// Returns the addresses for which its certificates are valid.
+    pub(super) fn certified_addresses(&self) -> Vec<String> {
+        vec![self.address.clone(), "127.0.0.1".to_owned()]
+    }
+
+    /// Returns the host in the URLs on which it listens, which cannot be a name.
+    pub(super) fn in_listen_url(&self) -> String {
+        if self.address.parse::<IpAddr>().is_ok() { self.in_url() } else { "0.0.0.0".to_owned() }
+    }
+
+    pub(super) fn in_url(&self) -> String {
         if self.address.contains(':') {
             format!("[{}]", self.address)
         } else {
@@ -55,8 +65,7 @@ impl Host {
 
     /// Returns the config file, which ends with the lines about the cluster.
     pub(super) fn config(&self, cluster: &str, has_others: bool) -> String {
-        let host = self.in_url();
-        let listen = if self.address.parse::<IpAddr>().is_ok() { &host } else { "0.0.0.0" };
+        let (host, listen) = (self.in_url(), &self.in_listen_url());
         let text =
             include_str!("etcd.conf.yml").replace("$NAME", &self.name).replace("$HOST", &host);
         text.replace("$LISTEN", listen).replace("$REJOIN", &has_others.to_string()) + cluster + "\n"

@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
-use super::folder::{Folder, create_whole};
+use super::files::{create_whole, write};
+use super::folder::Folder;
 use super::host::{Host, list};
-use super::{random_hex, shell_word};
+use super::register::{Holder, Kind};
+use super::{own_contexts, random_hex, shell_word, steps};
 use crate::commands::Command;
-use crate::contexts::{Contexts, Settings};
+use crate::contexts::Contexts;
 use crate::{Context, Error};
 
 /// `init`.
@@ -29,26 +31,35 @@ fn run(context: &mut Context) -> Result<(), Error> {
     };
     let words = context.arguments().words.split_first().filter(|(_, members)| !members.is_empty());
     let (dir, members) = words.ok_or_else(usage)?;
-    let folder = Folder(dir.into());
-    let name = folder.0.file_name().and_then(|name| name.to_str());
+    let folder = Path::new(dir).to_owned();
+    let name = folder.file_name().and_then(|name| name.to_str());
     let name = name.filter(|name| !name.contains('=')).ok_or_else(usage)?;
     let mut hosts = Vec::new();
     for member in members {
         hosts.push(Host::parse(&member.to_string_lossy(), &hosts)?);
     }
     let mut contexts = Contexts::read(context)?;
-    let settings = context_settings(&folder, &hosts)?;
+    let had_context = contexts.contexts.contains_key(name);
+    let settings = own_contexts::settings(&folder.join("clients/root"), &hosts)?;
     let steps = next_steps(&folder, name, &hosts);
-    create_whole(&folder.0, |hidden| {
+    create_whole(&folder, |hidden| {
         if contexts.contexts.entry(name.to_owned()).or_insert(settings.clone()) != &settings {
             let remedy = "choose another directory, or see `pintle context delete`";
             return Err(Error::failed(format!("the context {name} exists already: {remedy}")));
         }
-        fill(&Folder(hidden.to_owned()), &hosts)?;
-        super::folder::write(&hidden.join("README.txt"), &steps)?;
+        fill(&mut Folder::create(hidden)?, &hosts)?;
+        write(&hidden.join("README.txt"), &steps)?;
         contexts.write()
     })?;
     context.write(steps.as_bytes())?;
+    if had_context {
+        context.write_error_line(
+            "Warning: there was such a folder before, and the new one is for a new cluster. If the \
+             old cluster still runs, copy nothing to its hosts: their /etc/etcd/pki/backup.key may \
+             be the only key of its backups. Delete the new folder, and see \"If the folder is \
+             lost\" in docs/operate/certificates.md.",
+        )?;
+    }
     if hosts.len() < 3 {
         context.write_error_line(
             "Warning: with fewer than three members, the failure of one stops the cluster.",
@@ -57,30 +68,19 @@ fn run(context: &mut Context) -> Result<(), Error> {
     Ok(())
 }
 
-fn fill(folder: &Folder, hosts: &[Host]) -> Result<(), Error> {
-    folder.create_authorities()?;
-    folder.add_client("root")?;
+fn fill(folder: &mut Folder, hosts: &[Host]) -> Result<(), Error> {
+    folder.add_client(&Holder::new(Kind::Admin, "root"))?;
     let members = list(hosts, |host| format!("{}={}", host.name, host.peer_url()));
     let token = random_hex::<8>()?;
     let cluster = format!("initial-cluster: {members}\ninitial-cluster-token: cluster-{token}");
     hosts.iter().try_for_each(|host| folder.add_host(host, &host.config(&cluster, hosts.len() > 1)))
 }
 
-fn context_settings(folder: &Folder, hosts: &[Host]) -> Result<Settings, Error> {
-    let dir = std::path::absolute(folder.client_dir("root"))?;
-    let dir = dir.to_str().ok_or_else(|| Error::bad_arguments("the path is not valid UTF-8"))?;
-    let mut settings = Settings::from([("endpoints".into(), list(hosts, Host::client_url).into())]);
-    for (flag, file) in [("cacert", "ca.crt"), ("cert", "client.crt"), ("key", "client.key")] {
-        settings.insert(flag.to_owned(), format!("{dir}/{file}").into());
-    }
-    Ok(settings)
-}
-
-fn next_steps(folder: &Folder, context: &str, hosts: &[Host]) -> String {
+fn next_steps(folder: &Path, context: &str, hosts: &[Host]) -> String {
     format!(
         include_str!("next_steps.txt"),
-        dir = shell_word(folder.0.components().as_path()),
-        start = folder.start_commands(hosts),
+        dir = shell_word(folder.components().as_path()),
+        start = steps::start(folder, hosts),
         context = shell_word(Path::new(context)),
         addresses = list(hosts, |host| host.address.clone()).replace(',', " "),
         peers = list(hosts, Host::peer_url),

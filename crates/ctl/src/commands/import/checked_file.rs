@@ -59,6 +59,7 @@ pub(super) struct CheckedFile {
     unselected: u64,
     with_lease: u64,
     with_flags: u64,
+    guessed: u64,
     /// Whether it looks like the output of `get --keys-only`.
     pub(super) lacks_values: bool,
     /// The first key that is moved, and its new name.
@@ -86,12 +87,13 @@ impl CheckedFile {
             (Progress::new("Checking keys", Unit::Items, None), RandomState::new());
         let (mut exported, mut hashes) = (Bytes::new(), Vec::new());
         let (mut unselected, mut with_lease, mut with_flags) = (0, 0, 0);
-        let (mut without_value, mut first_move) = (0, None);
+        let (mut without_value, mut guessed, mut first_move) = (0, 0, None);
         let (mut scope, mut scopes, mut occurrences) = (None, HashMap::new(), HashMap::new());
         key_file::read(input, |line, item| {
             match item {
                 Item::Header(prefix) => exported = prefix,
                 Item::Flags => with_flags += 1,
+                Item::GuessedBase64 => guessed += 1,
                 Item::NoValue => without_value += 1,
                 Item::MayRepeat(own) => scope = Some(hasher.hash_one(own)),
                 Item::End => {}
@@ -137,6 +139,7 @@ impl CheckedFile {
             unselected,
             with_lease,
             with_flags,
+            guessed,
             lacks_values,
             first_move,
         })
@@ -144,7 +147,10 @@ impl CheckedFile {
 
     /// Returns a sentence for each kind of key that is not simply copied.
     pub(super) fn notes(&self, leases: LeaseRule) -> Vec<String> {
+        let guess = "have values that are decoded from base64, as in an export of Consul";
+        let guess = format!("{guess}. {}", key_file::PLAIN_VALUES);
         let kinds = [
+            (self.guessed, guess.as_str()),
             (self.unselected, "do not begin with --prefix, and are left out"),
             (self.repeated, "occur again later in the file, and get the later value"),
             (self.with_flags, "have flags or a namespace of Consul, which are not imported"),

@@ -56,12 +56,32 @@ pub(in crate::commands) const SNAPSHOT: Command = Command {
     ..Command::EMPTY
 };
 
+/// Chooses among the members of a context. One that is cut off would give an outdated snapshot.
+async fn first_with_quorum(context: &mut Context, endpoints: Vec<String>) -> Result<String, Error> {
+    let mut reasons = String::new();
+    for endpoint in endpoints {
+        let read =
+            async { Ok::<_, Error>(context.client_for(&endpoint).await?.get("health").await?) };
+        match read.await {
+            Ok(_) => return Ok(endpoint),
+            Err(error) => reasons += &format!("\n  {endpoint}: {}", error.text),
+        }
+    }
+    let remedy = "name one with --endpoints to save what it has";
+    Err(Error::interrupted(format!("no member confirms that it is up to date; {remedy}{reasons}")))
+}
+
 async fn save(context: &mut Context) -> Result<(), Error> {
     let [path] = context.arguments().words.as_slice() else {
         return Err(Error::bad_arguments("snapshot save expects one argument <filename>"));
     };
     let path = PathBuf::from(path);
-    let endpoints = context.endpoints().await?;
+    let is_given =
+        context.flags().is_given("endpoints") || context.variable("ETCDCTL_ENDPOINTS").is_some();
+    let mut endpoints = context.endpoints().await?;
+    if endpoints.len() > 1 && !is_given && context.context_name().is_some() {
+        endpoints = vec![first_with_quorum(context, endpoints).await?];
+    }
     let [endpoint] = endpoints.as_slice() else {
         let endpoints = endpoints.join(" ");
         return Err(Error::interrupted(format!(

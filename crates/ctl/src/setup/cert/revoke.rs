@@ -1,0 +1,202 @@
+//! `cert revoke`: withdraws all certificates of a host, a person or an application.
+//!
+//! The guarantee: after the printed steps, none of them opens the client port or the peer port. One
+//! administrator always remains, and the command can be repeated.
+
+use std::path::Path;
+
+use pintle_proto::etcdserverpb::AuthUserListRequest;
+
+use super::open;
+use crate::commands::Command;
+use crate::setup::authority::read_certificate;
+use crate::setup::files::create_parent;
+use crate::setup::folder::{
+    BACKUP_KEY, CLIENT_CA, CertificateFile, Folder, REVOCATION_LIST, host_user,
+};
+use crate::setup::register::{Holder, Kind, Rotation};
+use crate::setup::{at, cluster, own_contexts, random_hex, steps};
+use crate::{Context, Error};
+
+pub(super) const COMMAND: Command = Command {
+    usage: "revoke <dir> <name>",
+    short: "Withdraws the certificates of a host or a client, and prints the steps",
+    run: Some(|context| Box::pin(run(context))),
+    is_newer: true,
+    ..Command::EMPTY
+};
+
+/// Puts the keys on standard input before those that a host has, and drops none.
+const ADD_KEYS: &str = r#"ADD_KEYS='cd /etc/etcd/pki && umask 077 && awk "seen[\$0]++ == 0" - backup.key >.new &&
+         chown etcd: .new && sync .new && mv -f .new backup.key'"#;
+
+async fn run(context: &mut Context) -> Result<(), Error> {
+    let (mut folder, name) = open(context, "revoke DIR NAME")?;
+    let (holder, hosts) = (find(&folder, name.trim_end_matches('/'))?, folder.hosts()?);
+    if folder.register.is_complete {
+        // Without it, there would be no list.
+        folder.authority(CLIENT_CA)?;
+    }
+    let dir = folder.path.join(holder.dir());
+    if dir.exists() || !folder.register.is_revoked(&holder) {
+        match holder.kind {
+            Kind::Host => {
+                check_quorum_remains(&folder, &holder.name).await?;
+                folder.add_backup_key()?;
+            }
+            Kind::Admin => hand_over(context, &folder, &holder.name).await?,
+            Kind::Client | Kind::Gateway => {}
+        }
+        withdraw(&mut folder, &holder, &dir)?;
+    }
+    if folder.register.is_complete {
+        folder.write_revocation_lists()?;
+    }
+    if holder.kind == Kind::Host {
+        own_contexts::follow_hosts(context, &folder, &hosts)?;
+    }
+    let steps = describe_steps(&folder, &holder, &own_contexts::pintle(context, &folder)?)?;
+    context.write_line(format_args!(
+        "The keys of {} work until you have taken these steps.",
+        holder.name
+    ))?;
+    steps
+        .iter()
+        .zip(1..)
+        .try_for_each(|(step, number)| context.write_line(format_args!("\n{number}. {step}")))
+}
+
+/// Returns the holder with a name or a directory, also one that is revoked already.
+fn find(folder: &Folder, name: &str) -> Result<Holder, Error> {
+    let present = folder.holders()?;
+    let recorded = folder.register.certificates.iter().rev().map(|issued| &issued.holder);
+    let mut found = present.iter().chain(recorded).filter(|it| it.name == name || it.dir() == name);
+    let Some(holder) = found.next() else {
+        let names = Vec::from_iter(present.iter().map(|it| it.name.as_str())).join(", ");
+        return Err(Error::bad_arguments(format!(
+            "no host or client is called {name:?}, only {names}"
+        )));
+    };
+    if found.any(|other| other.dir() != holder.dir()) {
+        let remedy = format!("write hosts/{name} or clients/{name}");
+        return Err(Error::bad_arguments(format!("a host and a client have this name: {remedy}")));
+    }
+    Ok(holder.clone())
+}
+
+/// The list cuts a host off. Of two members, the other one could not even remove it then.
+async fn check_quorum_remains(folder: &Folder, name: &str) -> Result<(), Error> {
+    let remedy = match folder.hosts()?.iter().filter(|host| host.name != name).count() {
+        0 => format!("to replace its keys, run `pintle cert rotate {}`", folder.word()),
+        1 if cluster::members(folder).await?.iter().any(|member| member.name == name) => {
+            format!("first add a host, or run `pintle member remove {name}`")
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::failed(format!("the cluster would stop without {name}: {remedy}")))
+}
+
+/// Proves that another administrator has access, and gives its certificate to the contexts.
+async fn hand_over(context: &mut Context, folder: &Folder, name: &str) -> Result<(), Error> {
+    let mut others = folder.admins()?;
+    others.retain(|other| other != name);
+    let proof = cluster::call(folder, &others, async |it| it.read(&AuthUserListRequest {}).await);
+    let (successor, _) = proof.await.map_err(|error| {
+        Error::failed(match others.is_empty() {
+            true => format!(
+                "{name} is the last administrator: first run `pintle cert admin {} NAME`",
+                folder.word()
+            ),
+            false => format!("{name} stays until another administrator works, but {}", error.text),
+        })
+    })?;
+    let mut files = own_contexts::settings(&folder.client_dir(&successor), &[])?;
+    files.remove("endpoints");
+    own_contexts::update(context, folder, |settings| {
+        (own_contexts::client_of(settings, folder)? == name).then(|| {
+            settings.extend(files.clone());
+            format!("has the certificate of {successor}")
+        })
+    })
+}
+
+/// Records the revocation, and moves the directory away, so that nothing renews it.
+fn withdraw(folder: &mut Folder, holder: &Holder, dir: &Path) -> Result<(), Error> {
+    // An earlier version of pintle may have written these.
+    for info in
+        CertificateFile::all_of(holder, dir).iter().flat_map(|it| read_certificate(&it.path))
+    {
+        folder.register.add(holder, &info.serial);
+    }
+    folder.register.revoke(holder);
+    if !folder.register.is_complete && folder.register.rotation == Some(Rotation::Withdrawal) {
+        // The last step sends the list, so it must be taken again.
+        folder.register.rotation = Some(Rotation::HostKeys);
+    }
+    folder.save()?;
+    if !dir.exists() {
+        return Ok(());
+    }
+    let away = folder.path.join(format!("revoked/{}-{}", holder.name, random_hex::<4>()?));
+    create_parent(&away)?;
+    std::fs::rename(dir, &away).map_err(at(dir))
+}
+
+fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<String>, Error> {
+    let (hosts, dir, name, mut all) = (folder.hosts()?, folder.word(), &holder.name, Vec::new());
+    if holder.kind == Kind::Host {
+        let mut step = format!(
+            "Take the host out of the cluster, unless that is done:\n     {pintle} member remove {name}"
+        );
+        if folder.register.is_complete {
+            step += &format!("\n     {pintle} user delete {}", host_user(name));
+        }
+        all.push(step);
+    }
+    all.push(match folder.register.is_complete {
+        true => format!(
+            "Give each host the new list. Its member needs no restart:\n{}",
+            steps::send(&folder.path, &hosts, REVOCATION_LIST)
+        ),
+        false => format!(
+            "This folder does not know all certificates that the hosts accept, so only a rotation\n   \
+             withdraws them. Take all its steps:\n     pintle cert rotate {dir}"
+        ),
+    });
+    match holder.kind {
+        Kind::Host => all.extend(backup_key_steps(folder, pintle)?),
+        Kind::Admin => all.push(format!(
+            "If {name} has had more than its own three files, such as this folder or a login on the\n   \
+             hosts, see \"Replace the authorities\" in docs/operate/certificates.md."
+        )),
+        Kind::Client => all.push(format!("If {name} needs a new key, run `pintle cert client {dir} {name}`.")),
+        Kind::Gateway => all.push(format!(
+            "If {name} needs a new key, run `pintle cert client {dir} {name} --gateway`, and\n   \
+             change its password with `pintle user passwd {name}`."
+        )),
+    }
+    if holder.kind != Kind::Host && name != "root" {
+        all.push(format!("If {name} is gone for good, run `pintle user delete {name}`."));
+    }
+    all.push(format!("Update your copy of {dir}. An older one would undo this."));
+    Ok(all)
+}
+
+fn backup_key_steps(folder: &Folder, pintle: &str) -> Result<[String; 2], Error> {
+    let hosts = folder.hosts()?;
+    let add = format!("ssh root@$host \"$ADD_KEYS\" <{}/{BACKUP_KEY}", folder.word());
+    let warning = match hosts.len() {
+        3.. => "",
+        _ => "\n   With fewer than three members that pauses the cluster, so add a host first.",
+    };
+    Ok([
+        format!(
+            "Its disk has the key of the backups. Add a new key, and keep the old ones:\n     {ADD_KEYS}\n{}",
+            steps::for_each(&hosts, &add)
+        ),
+        format!(
+            "If backups are on, restart the members, so that they use the new key.{warning}\n{}",
+            steps::one_at_a_time(&hosts, pintle, "systemctl restart pintle")
+        ),
+    ])
+}

@@ -1,0 +1,66 @@
+//! Files and directories that appear whole or not at all, and that only their owner can read.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use super::at;
+use crate::Error;
+
+/// Fills a hidden directory, and renames it to a path that is missing or an empty directory.
+pub(super) fn create_whole(
+    path: &Path,
+    fill: impl FnOnce(&Path) -> Result<(), Error>,
+) -> Result<(), Error> {
+    if path.exists() && !fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none()) {
+        return Err(Error::failed(format!(
+            "{} exists already, and nothing was changed",
+            path.display()
+        )));
+    }
+    let parent = create_parent(path)?;
+    let private = fs::Permissions::from_mode(0o700);
+    let hidden =
+        tempfile::Builder::new().permissions(private).tempdir_in(&parent).map_err(at(&parent))?;
+    fill(hidden.path())?;
+    fs::rename(hidden.path(), path).map_err(at(path))?;
+    sync_dir(&parent)
+}
+
+fn sync_dir(dir: &Path) -> Result<(), Error> {
+    fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(at(dir))
+}
+
+pub(super) fn create_parent(path: &Path) -> Result<PathBuf, Error> {
+    let mut parent = std::path::absolute(path).map_err(at(path))?;
+    parent.pop();
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&parent).map_err(at(&parent))?;
+    Ok(parent)
+}
+
+/// Writes a file that only its owner can read, in one step.
+pub(super) fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error> {
+    let parent = create_parent(path)?;
+    let mut file = tempfile::NamedTempFile::new_in(&parent).map_err(at(path))?;
+    file.write_all(content.as_ref()).and_then(|()| file.as_file().sync_all()).map_err(at(path))?;
+    file.persist(path).map_err(|failure| at(path)(failure.error))?;
+    sync_dir(&parent)
+}
+
+pub(super) fn read(path: &Path) -> Result<String, Error> {
+    Ok(fs::read_to_string(path).map_err(at(path))?.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// Returns the sorted names of the directories in one, without hidden ones.
+pub(super) fn directories(dir: &Path) -> Result<Vec<String>, Error> {
+    if !dir.try_exists().map_err(at(dir))? {
+        return Ok(Vec::new());
+    }
+    let entries =
+        fs::read_dir(dir).map_err(at(dir))?.flatten().filter(|entry| entry.path().is_dir());
+    let mut names: Vec<_> = entries.map(|entry| entry.file_name().display().to_string()).collect();
+    names.retain(|name| !name.starts_with('.'));
+    names.sort();
+    Ok(names)
+}

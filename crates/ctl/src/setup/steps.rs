@@ -1,0 +1,57 @@
+//! The commands that are printed for the operator. Each is indented by five spaces.
+//!
+//! They send the files that the folder has when they run, so an earlier one can be repeated.
+
+use std::path::Path;
+
+use super::host::{Host, list};
+use super::shell_word;
+
+/// The files of a host that are replaced together. The key of the backups is never among them.
+pub(super) const AUTHORITY_FILES: &str = "pki/ca.crt pki/peer-ca.crt";
+pub(super) const KEY_FILES: &str =
+    "pki/server.crt pki/server.key pki/peer.crt pki/peer.key pki/join.crt pki/join.key";
+
+/// The commands that unpack the folder of a host, without replacing a file, and start its member.
+const START: &str = "\
+START='mkdir -p /etc/etcd && tar -C /etc/etcd -xk && chown -R etcd: /etc/etcd &&
+         systemctl enable pintle && systemctl restart --no-block pintle'";
+
+/// The commands that replace files. A member that found its revocation list half written, or
+/// without the right owner, would refuse everyone.
+const UNPACK: &str = "\
+UNPACK='cd /etc/etcd && rm -rf .new && mkdir -m 700 .new && tar -C .new -x &&
+         chown -R etcd: .new && sync .new/pki/* && mv -f .new/pki/* pki && rm -rf .new'";
+
+/// Returns the commands that install and start some members.
+pub(super) fn start(folder: &Path, hosts: &[Host]) -> String {
+    format!("     {START}\n{}", copy(folder, hosts, "etcd.conf.yml pki", "START"))
+}
+
+/// Returns the commands that replace some files of running members.
+pub(super) fn send(folder: &Path, hosts: &[Host], files: &str) -> String {
+    format!("     {UNPACK}\n{}", copy(folder, hosts, files, "UNPACK"))
+}
+
+/// Returns a line for each host, which sends some of its files to the command in a variable.
+fn copy(folder: &Path, hosts: &[Host], files: &str, variable: &str) -> String {
+    let line = |Host { name, address }: &Host| {
+        let dir = shell_word(&folder.join("hosts").join(name));
+        format!("     tar -C {dir} -c {files} | ssh root@{address} \"${variable}\"")
+    };
+    hosts.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns a loop that runs some lines with each address in `$host`.
+pub(super) fn for_each(hosts: &[Host], lines: &str) -> String {
+    let addresses = list(hosts, |host| host.address.clone()).replace(',', " ");
+    let body = lines.replace('\n', "\n         ");
+    format!("     for host in {addresses}; do\n         {body}\n     done")
+}
+
+/// Returns a loop that runs a command on one host at a time, whenever all members are healthy.
+/// `pintle` is the program with the flags for the cluster.
+pub(super) fn one_at_a_time(hosts: &[Host], pintle: &str, command: &str) -> String {
+    let wait = format!("until {pintle} endpoint health --cluster; do sleep 1; done");
+    format!("{}\n     {wait}", for_each(hosts, &format!("{wait}\nssh root@$host {command}")))
+}
