@@ -44,6 +44,13 @@ impl EndpointState {
         is_in_range && !self.metrics.is_pintle()
     }
 
+    /// Returns whether the member runs pintle, or has its version and shows no metrics.
+    pub fn may_be_pintle(&self) -> bool {
+        let version = self.status.as_ref().and_then(|status| Version::parse(&status.version));
+        let has_metrics = self.metrics.value("etcd_server_has_leader").is_some();
+        self.metrics.is_pintle() || (!has_metrics && version == Some(Version::PINTLE))
+    }
+
     /// Returns whether the member runs an etcd that compacts deletions differently.
     pub fn has_old_hashes(&self) -> bool {
         self.runs_etcd(OLD_HASHES)

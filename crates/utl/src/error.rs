@@ -53,6 +53,9 @@ pub enum Error {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RehearsalError {
+    /// The db file of a stopped member has changed while it was read.
+    #[error("etcd has started meanwhile: repeat the command with --wal-dir instead of --data-dir")]
+    HasStarted,
     /// The directory has no segment of a log.
     #[error("{} has no log files: name etcd's directory member/wal with --wal-dir", .0.display())]
     NoLog(PathBuf),

@@ -28,7 +28,8 @@ use pintle_wal::{RecoveredLog, StoredEntries};
 
 use crate::Error;
 pub use crate::error::RehearsalError;
-pub use etcd::{Etcd, EtcdFacts, StoppedEtcd};
+use etcd::StoppedEtcd;
+pub use etcd::{Etcd, EtcdFacts};
 use replica::{Replica, ScratchFile};
 
 /// Returns the directory of a member's log: the given one, or that in the data directory.
@@ -69,6 +70,19 @@ pub fn run(
         memory_bytes: (peak_memory_bytes(), facts.memory_bytes),
         db_bytes: (replica.reader().backend().db().size_in_use(), facts.db_bytes),
     })
+}
+
+/// Runs a rehearsal against the db file of a stopped member, which is not kept from starting.
+pub fn run_on_stopped(
+    snapshot: &Path,
+    wal_dir: &Path,
+    data_dir: &Path,
+    announce: &dyn Fn(String),
+) -> Result<RehearsalReport, Error> {
+    let modified = || MemberDir::of(data_dir).db().metadata().and_then(|it| it.modified()).ok();
+    let before = modified();
+    let result = run(snapshot, wal_dir, &StoppedEtcd::open(data_dir)?, announce);
+    if modified() == before { result } else { Err(RehearsalError::HasStarted.into()) }
 }
 
 /// Returns the log index of a snapshot. It has no cluster id, so its members must identify it.

@@ -62,6 +62,11 @@ pub(super) fn compare(
     }
     let Tally { covered, unequal } = compare_hashes(replica, etcd, announce)?;
     let Some(HashKv { compact_revision, revision, .. }) = unequal else {
+        if covered < own - replica.first_revision
+            && let Some(newest) = first_difference::among_newest(replica, etcd)?
+        {
+            return Ok(Verdict::Different(find_key(replica, own)?.unwrap_or(newest)));
+        }
         return Ok(if covered > 0 {
             Verdict::Equal(covered)
         } else {
@@ -116,10 +121,12 @@ fn compare_hashes(
     {
         return Ok(tally);
     }
-    announce(format!(
-        "Asking {name} for a hash. This reads its whole store, and a running member can pause its \
-         writes meanwhile."
-    ));
+    announce(match etcd.facts().term {
+        Some(_) => format!(
+            "Asking {name} for a hash. This reads its whole store, and can pause its writes."
+        ),
+        None => format!("Hashing {name}."),
+    });
     if let Some(theirs) = etcd.hash(revision)? {
         if theirs.compact_revision > replica.reader().compact_revision().max(0) {
             replica.compact(theirs.compact_revision)?;

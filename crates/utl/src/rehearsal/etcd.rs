@@ -53,14 +53,14 @@ pub trait Etcd {
 
 /// The db file of a stopped member, or a copy of it.
 #[derive(Debug)]
-pub struct StoppedEtcd {
+pub(super) struct StoppedEtcd {
     facts: EtcdFacts,
     reader: Reader,
 }
 
 impl StoppedEtcd {
     /// Opens the db file in a data directory. Fails if a member uses it.
-    pub fn open(data_dir: &Path) -> Result<Self, Error> {
+    pub(super) fn open(data_dir: &Path) -> Result<Self, Error> {
         let opener = DbOpener { disk: Arc::new(RealDisk), lock_timeout: Some(Duration::ZERO) };
         let path = MemberDir::of(data_dir).db();
         // The lock ends here, so that etcd can start during a long rehearsal.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use pintle_print::rehearsal::Difference;
 use pintle_proto::etcdserverpb::RangeRequest;
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use pintle_proto::key_range::{NO_END, key_after};
 use pintle_proto::mvccpb::KeyValue;
 
@@ -47,6 +48,35 @@ pub(super) fn find(
         first = first.into_iter().chain(differences(&own, &theirs)).min_by_key(order);
     }
     Ok(first)
+}
+
+/// Compares the keys that the replay has written last, which a hash may not cover. They show
+/// nearly any earlier write that only one side has executed, and cost etcd one small read each.
+pub(super) fn among_newest(
+    replica: &Replica,
+    etcd: &dyn Etcd,
+) -> Result<Option<Difference>, Error> {
+    let reader = replica.reader();
+    let newest = RangeRequest {
+        key: NO_END,
+        range_end: NO_END,
+        limit: PAGE_ROWS as i64,
+        min_mod_revision: reader.compact_revision().max(replica.first_revision) + 1,
+        sort_order: SortOrder::Descend.into(),
+        sort_target: SortTarget::Mod.into(),
+        keys_only: true,
+        ..Default::default()
+    };
+    for KeyValue { key, .. } in read_rows(reader, &newest)?.unwrap_or_default() {
+        let revision = reader.current_revision();
+        let one = RangeRequest { key, revision, serializable: true, ..Default::default() };
+        if let (Some(own), Some(theirs)) = (read_rows(reader, &one)?, etcd.rows(&one)?)
+            && own != theirs
+        {
+            return Ok(differences(&own, &theirs).pop());
+        }
+    }
+    Ok(None)
 }
 
 fn differences(own: &[KeyValue], theirs: &[KeyValue]) -> Vec<Difference> {

@@ -7,7 +7,7 @@ use pintle_client::{ClusterClient, Error as CallError};
 use pintle_proto::etcdserverpb::{HashKvRequest, RangeRequest, StatusRequest};
 use pintle_proto::mvccpb::KeyValue;
 use pintle_proto::{Code, Rpc};
-use pintle_utl::rehearsal::{self, Etcd, EtcdFacts, HashKv, RehearsalError, StoppedEtcd};
+use pintle_utl::rehearsal::{self, Etcd, EtcdFacts, HashKv, RehearsalError};
 use tokio::runtime::Handle;
 
 use crate::commands::diagnose::{data_dirs, not_examined};
@@ -42,7 +42,7 @@ pub(super) async fn run(context: &mut Context) -> Result<(), Error> {
         let wal_dir = rehearsal::wal_dir(&data_dir, wal_dir.as_deref());
         match running {
             Some(etcd) => rehearsal::run(&snapshot, &wal_dir, &etcd, &announce),
-            None => rehearsal::run(&snapshot, &wal_dir, &StoppedEtcd::open(&data_dir)?, &announce),
+            None => rehearsal::run_on_stopped(&snapshot, &wal_dir, &data_dir, &announce),
         }
     });
     while let Some(step) = steps.recv().await {
@@ -74,16 +74,18 @@ impl RunningEtcd {
         let voters = cluster
             .answering()
             .filter(|(it, status)| !it.metrics.is_pintle() && !status.is_learner);
-        let best = voters
-            .min_by_key(|(it, status)| (status.leader == 0, it.member_id == Some(status.leader)));
+        let best = voters.min_by_key(|(it, status)| {
+            (it.may_be_pintle(), status.leader == 0, it.member_id == Some(status.leader))
+        });
         let (state, status) = best.ok_or_else(|| {
             Error::failed(
                 "there is nothing to compare with, because no voting member of etcd answers",
             )
         })?;
         let header = status.header.unwrap_or_default();
+        let doubt = if state.may_be_pintle() { ", unless you have swapped it" } else { "" };
         let facts = EtcdFacts {
-            name: format!("{} (etcd {})", cluster.name(header.member_id), status.version),
+            name: format!("{} (etcd {}{doubt})", cluster.name(header.member_id), status.version),
             cluster_id: Some(header.cluster_id),
             member_ids: cluster.members().iter().map(|member| member.id).collect(),
             applied_index: status.raft_applied_index,
@@ -108,7 +110,7 @@ impl RunningEtcd {
                 Ok(Self { facts, client, runtime: Handle::current() })
             }
             Err(error) => Err(Error::failed(format!(
-                "{} tells no hashes: {error}. With authentication, this needs the role root",
+                "cannot get a hash from {}: {error}. With users, this needs the role root",
                 facts.name
             ))),
         }

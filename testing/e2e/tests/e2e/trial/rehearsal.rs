@@ -4,7 +4,7 @@ use std::process::Command;
 
 use pintle_e2e::{Cluster, CommandOutput, Server, TempDir};
 use pintle_proto::etcdserverpb::request_op::Request as Op;
-use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use serde_json::{Value, json};
 
 use super::checks::{as_strs, tls_flags};
@@ -82,6 +82,29 @@ fn a_write_that_only_etcd_executes_is_named_also_if_it_is_the_last() {
     assert_output(&rehearse(&cluster, &[ROOT]), 1, &words);
 }
 
+fn copy_log(cluster: &Cluster) {
+    let (log, mut copy) = (cluster.member(0).data_dir().join("member/wal"), Command::new("cp"));
+    assert!(
+        copy.arg("-r").arg(log).arg(cluster.temp_dir().join("copy")).status().unwrap().success()
+    );
+}
+
+/// A follower of etcd 3.6 executes a transaction that the leader has refused.
+#[test]
+#[ignore = "needs etcd"]
+fn a_difference_after_the_last_compaction_shows_in_a_copy_of_the_log() {
+    let (cluster, _files) = start_etcd(6, 2, &crate::timing::STABLE_LEADER[..1]);
+    cluster.move_leader(0).unwrap();
+    save(&cluster, &[]);
+    compact(&cluster, write(&cluster, "covered"));
+    let compacted = RangeRequest { key: "a".into(), revision: 1, ..RangeRequest::default() };
+    cluster.call(0, &txn([Op::RequestPut(put("bad")), Op::RequestRange(compacted)])).unwrap_err();
+    write(&cluster, "copied");
+    copy_log(&cluster);
+    cluster.call_until_ok(1, &put("later")).unwrap();
+    assert_output(&rehearse(&cluster, &["--wal-dir=copy"]), 1, "DIFFERENT");
+}
+
 #[test]
 #[ignore = "needs etcd"]
 fn an_old_etcd_is_not_called_different_after_a_compaction_at_a_deletion() {
@@ -104,9 +127,7 @@ fn copies_work_after_etcd_has_moved_on_and_wrong_files_are_named() {
     cluster.call(0, &PutRequest { value: "planted".into(), ..put("old") }).unwrap();
     save(&cluster, &[]);
     let [first, _] = ["a", "b"].map(|key| write(&cluster, key));
-    let mut copy = Command::new("cp");
-    copy.arg("-r").arg(cluster.member(0).data_dir().join("member/wal")).arg(dir.join("copy"));
-    assert!(copy.status().unwrap().success());
+    copy_log(&cluster);
     write(&cluster, "c");
     compact(&cluster, first);
     assert_output(&rehearse(&cluster, &["--wal-dir=copy"]), 0, "cover 1 of the 2 ");
