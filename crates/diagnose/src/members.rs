@@ -29,6 +29,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     unreachable(cluster, &mut findings);
     member_list(cluster, &mut findings);
     findings.extend(not_asked(cluster));
+    findings.extend(not_connected(cluster));
     findings.extend(cluster.members().iter().filter_map(|it| peer_url_mismatch(cluster, it)));
     different_lists(cluster, &mut findings);
     versions(cluster, &mut findings);
@@ -55,7 +56,7 @@ fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
         return;
     }
     let unasked = cluster.members().iter().filter(|it| !it.is_learner && cluster.was_not_asked(it));
-    let may_run = answering + unasked.count();
+    let may_run = answering + unasked.filter(|it| !is_disconnected(cluster, it)).count();
     let of_all = format!("{answering} of {count} voting members answer");
     let is_current_learner = |(state, status): (&EndpointState, &StatusResponse)| {
         status.leader != 0 && state.metrics.data_age().is_some_and(|age| age < MAX_DATA_AGE)
@@ -89,6 +90,9 @@ fn unreachable(cluster: &Cluster, findings: &mut Vec<Finding>) {
     for state in cluster.endpoints.iter().filter(|state| state.status.is_none()) {
         let text = format!("{} does not answer: {}", cluster.title(state), state.error);
         let remedy = match state.member_id {
+            None if state.error.contains("not supported for learner") => {
+                "add a voting member to --endpoints".to_owned()
+            }
             None if state.is_connected => {
                 "check --endpoints and the TLS flags, and the member's disk".to_owned()
             }
@@ -214,6 +218,23 @@ fn not_asked(cluster: &Cluster) -> Option<Finding> {
     let text = format!("members without a client URL of their own were not examined: {names}");
     let remedy = "run this command on their hosts too, or add their addresses to --endpoints";
     Some(Finding::warning(text, remedy))
+}
+
+/// Finds members that cannot be asked, and seem to be down.
+fn not_connected(cluster: &Cluster) -> Option<Finding> {
+    let members = cluster.members().iter().filter(|member| cluster.was_not_asked(member));
+    let names = cluster.names(members.filter(|it| is_disconnected(cluster, it)).map(|it| it.id))?;
+    let text = format!("the members that answer have no connection to {names}");
+    Some(Finding::error(text, "start them, or repair the network, before you stop another member"))
+}
+
+/// Returns whether the metrics list connections between members, but none to this one.
+fn is_disconnected(cluster: &Cluster, member: &Member) -> bool {
+    let all = cluster.answering().map(|(state, _)| &state.metrics);
+    let peers: Vec<_> =
+        all.flat_map(|it| it.values_by("etcd_network_active_peers", "Remote")).collect();
+    let id = format!("{:x}", member.id);
+    !peers.is_empty() && !peers.iter().any(|(remote, count)| *remote == id && *count > 0.0)
 }
 
 /// Returns whether a member is meant to be a learner.

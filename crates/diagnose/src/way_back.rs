@@ -16,14 +16,14 @@ struct Obstacle {
 /// Returns the lines of `status`; `None` if only etcd answers.
 pub(crate) fn summary(cluster: &Cluster) -> Option<Vec<String>> {
     let Some(version) = cluster.version().filter(|version| *version > Version(3, 0)) else {
-        let may_be_pintle = |(_, status): (_, &StatusResponse)| {
-            Version::parse(&status.version) == Some(Version::PINTLE)
-        };
         let text = match pintles_where(cluster, |_, _| true) {
             Some(_) => "not decided until all members have started",
             None => "unknown, because /metrics shows no cluster version here",
         };
-        return cluster.answering().any(may_be_pintle).then(|| vec![text.to_owned()]);
+        return cluster
+            .answering()
+            .any(|(it, _)| it.may_be_pintle())
+            .then(|| vec![text.to_owned()]);
     };
     pintles_where(cluster, |_, _| true)?;
     if version > Version(3, 5) && pintles_where(cluster, |state, _| serves_v2(state)).is_some() {
@@ -68,7 +68,7 @@ fn too_high(cluster: &Cluster, version: Version) -> Option<Obstacle> {
         Version(3, 5..) => {
             cluster.command(&format!("downgrade enable 3.{}", version.1.saturating_sub(1)))
         }
-        _ => "only a snapshot leads back: see docs/start/takeover.md".to_owned(),
+        _ => "to return, restore a snapshot: see docs/start/takeover.md".to_owned(),
     };
     let summary = "The cluster version is above --max-cluster-version.";
     Some(Obstacle { summary, finding: Finding::warning(text, remedy) })

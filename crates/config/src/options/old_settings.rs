@@ -69,7 +69,11 @@ impl OldSetting {
             );
         }
         let advice = self.replacement.advice(Some(&self.value.to_string()), self.source);
+        let is_held = !settings.value("max-cluster-version").to_string().is_empty();
         let effect = match self.successor() {
+            Some(_) if self.applied_to.is_some() && is_held => {
+                format!("is applied; once the old etcd need not return, {advice} instead")
+            }
             Some(_) if self.applied_to.is_some() => format!("is applied; {advice} instead"),
             Some(row) => {
                 let value = settings.value(row.name).to_string();

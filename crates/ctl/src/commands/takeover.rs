@@ -59,6 +59,11 @@ async fn check(context: &mut Context) -> Result<(), Error> {
         return replay::run(context).await;
     }
     let path = context.flags().path("flags-from").to_owned();
+    if Path::new(&path).is_dir() && !context.arguments().words.is_empty() {
+        return Err(Error::bad_arguments(
+            "several processes were given: name one, as in /proc/123",
+        ));
+    }
     let mut findings = match path.is_empty() {
         true => Vec::new(),
         false => options::check(Path::new(&path))?,

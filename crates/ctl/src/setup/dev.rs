@@ -107,7 +107,7 @@ fn claim_directory(dir: &Path, addresses: &[[SocketAddr; 2]]) -> Result<(), Erro
         Err(_) if dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) => {
             "has other files: name a new directory".to_owned()
         }
-        Err(_) => return folder::write(&path, &flags),
+        Err(_) => return files::write(&path, &flags),
     };
     Err(Error::failed(format!("{} {problem}", dir.display())))
 }

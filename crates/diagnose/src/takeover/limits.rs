@@ -46,7 +46,7 @@ const LIMITS: &[Limit] = &[
         severity: Severity::Warning,
         needs_users: false,
         text: "beside this version, pintle rejects learners and users without a password. After \
-               the last swap, only a snapshot leads back",
+               the last swap, you can return only by restoring a snapshot",
         remedy: "for a trial, leave one member on etcd, or upgrade to etcd 3.4 first",
     },
     Limit {
@@ -80,14 +80,14 @@ const LIMITS: &[Limit] = &[
         text: "until the next compaction, the hashes of this version can differ from those of \
                newer members",
         remedy: "remove --experimental-initial-corrupt-check and \
-                 --experimental-corrupt-check-time while both run",
+                 --experimental-corrupt-check-time while etcd and pintle run together",
     },
     Limit {
         releases: &[(3, 2, 0)..(3, 4, 31), (3, 5, 0)..(3, 5, 13)],
         severity: Severity::Warning,
         needs_users: false,
-        text: "this version lacks the progress requests on which Kubernetes relies once it has \
-               seen pintle",
+        text: "with pintle, Kubernetes starts to use progress requests of watches. This version \
+               does not support them",
         remedy: "if you return to etcd under Kubernetes, restart the API servers",
     },
     Limit {

@@ -177,7 +177,7 @@ impl<'a> Versions<'a> {
                 "while all members run, lower it with `pintle downgrade enable {}`",
                 major_minor(target)
             ),
-            None => "only a snapshot leads back: see docs/start/takeover.md".to_owned(),
+            None => "to return, restore a snapshot: see docs/start/takeover.md".to_owned(),
         };
         tracing::warn!(
             "cluster-version" = major_minor(version),

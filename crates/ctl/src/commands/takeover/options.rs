@@ -43,16 +43,14 @@ pub(super) fn check(path: &Path) -> Result<Vec<Finding>, Error> {
 
 /// Checks the arguments and the variables with which a process was started.
 fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
-    let not_etcd = || io::Error::other(format!("this is no process of etcd; {USE_PROCESS}"));
+    let not_etcd =
+        || io::Error::other("this is not an etcd process: look for one with `pidof etcd`");
     if !dir.join("environ").exists() {
         return Err(not_etcd());
     }
     let (arguments, variables) = (fs::read(dir.join("cmdline"))?, fs::read(dir.join("environ"))?);
     let mut arguments = split_at_zeros(&arguments).map(OsStr::from_bytes);
-    let program = arguments.next().and_then(|program| Path::new(program).file_name());
-    let program = program.unwrap_or_default().to_string_lossy();
-    // The arguments of a shell or of `docker run` are not those of etcd.
-    if !program.contains("etcd") && !program.contains("pintle") {
+    if !arguments.next().is_some_and(|program| is_server(&program.to_string_lossy())) {
         return Err(not_etcd());
     }
     let mut server = server_command()?;
@@ -61,7 +59,20 @@ fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
         let mut parts = variable.splitn(2, |byte| *byte == b'=').map(OsStr::from_bytes);
         server.envs(parts.next().zip(parts.next()));
     }
-    run(&mut server)
+    let mut findings = run(&mut server)?;
+    if fs::read_link(dir.join("ns/mnt")).ok() != fs::read_link("/proc/self/ns/mnt").ok() {
+        for finding in findings.iter_mut().filter(|it| it.text.contains("no such file")) {
+            let text = finding.text.replace(REFUSED, "not all options were checked");
+            *finding = Finding::warning(text, "etcd sees other files: run this in its container");
+        }
+    }
+    Ok(findings)
+}
+
+/// The arguments of other programs, such as a shell or `docker run`, are not those of etcd.
+fn is_server(program: &str) -> bool {
+    let name = program.rsplit('/').next().unwrap_or_default();
+    name.contains("etcd") || name.contains("pintle")
 }
 
 fn split_at_zeros(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -72,11 +83,17 @@ fn check_file(path: &Path) -> io::Result<Vec<Finding>> {
     let mut bytes = Vec::new();
     let mut decoder = DecodeReaderBytesBuilder::new();
     decoder.strip_bom(true).build(fs::File::open(path)?).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace("\\\n", " ");
+    let text = Vec::from_iter(lines(&String::from_utf8_lossy(&bytes))).join("\n");
+    let text = text.replace("\\\n", " ");
     let mut server = server_command()?;
     match Options::read(&text) {
         Options::ConfigFile => run(server.arg("--config-file").arg(path)),
-        Options::Variables(variables) => run(server.envs(variables)),
+        Options::Variables(variables) => {
+            let has_flags = lines(&text).any(|it| variable(it).is_none() && it.contains("--"));
+            let text = "not all options were checked, because the file also has flags";
+            let warning = has_flags.then(|| Finding::warning(text, USE_PROCESS));
+            Ok(run(server.envs(variables))?.into_iter().chain(warning).collect())
+        }
         Options::Flags(flags) => match other_source(&text, &flags) {
             None => run(server.args(flags)),
             Some(source) => check_some_flags(&flags, &source),
@@ -94,7 +111,7 @@ fn other_source(text: &str, flags: &[String]) -> Option<String> {
     } else if lines(text).any(sets_variable) {
         Some("variables, such as those of Environment lines".to_owned())
     } else if !are_literal(flags) {
-        Some("variables, a shell or other files".to_owned())
+        Some("variables, another program or other files".to_owned())
     } else {
         None
     }
@@ -117,7 +134,8 @@ fn check_some_flags(flags: &[String], source: &str) -> io::Result<Vec<Finding>> 
         findings.push(Finding::warning(text, remedy));
         return Ok(findings);
     }
-    findings.retain(|_| are_literal(flags));
+    let is_unknown_flag = |text: &str| text.contains("not defined") && !text.ends_with(": -c");
+    findings.retain(|finding| are_literal(flags) || is_unknown_flag(&finding.text));
     for finding in &mut findings {
         finding.text = finding.text.replace(REFUSED, "the flags alone would be refused");
     }
@@ -171,6 +189,12 @@ fn notices(text: &str) -> Vec<Finding> {
         };
         let text = match section {
             "Ignored:" => format!("option without effect: {setting}"),
+            // The old etcd may not know the new name of a flag, and pintle can share a port.
+            "Warnings:"
+                if setting.contains("is applied;") || setting.contains("on single port") =>
+            {
+                continue;
+            }
             "Warnings:" => format!("option: {setting}"),
             _ => continue,
         };
@@ -184,13 +208,18 @@ impl Options {
     fn read(text: &str) -> Options {
         let lines: Vec<&str> = lines(text).collect();
         // Of a unit, only the line with the program. A later one replaces an earlier one.
-        let start = lines.iter().rev().find_map(|line| line.strip_prefix("ExecStart="));
-        if start.is_some() || lines.contains(&"[Service]") {
-            return Options::Flags(flags_of(start.unwrap_or_default()));
+        let mut settings = lines.iter().rev().filter_map(|line| line.split_once('='));
+        if let Some((_, command)) = settings.find(|(name, _)| name.trim_end() == "ExecStart") {
+            let words = shell_words(command.trim_start().trim_start_matches('-'));
+            let starts_server = words.iter().take_while(|it| !is_flag(it)).any(|it| is_server(it));
+            return Options::Flags(if starts_server { flags_of(command) } else { Vec::new() });
         }
         let variables: Vec<_> = lines.iter().filter_map(|line| variable(line)).collect();
         if !variables.is_empty() {
             return Options::Variables(variables);
+        }
+        if lines.contains(&"[Service]") {
+            return Options::Flags(Vec::new());
         }
         // The arguments of a container are a list.
         let items = lines.iter().filter_map(|line| line.strip_prefix("- "));

@@ -32,6 +32,8 @@ fn values_that_would_lose_their_meaning_are_refused() {
         ("statefulset.replicaCount=5", "its successor replicaCount"),
         ("securityContext.runAsUser=2000", "its successor containerSecurityContext.runAsUser"),
         ("service.port=4001", "its successor service.ports.client"),
+        ("learners.enabled=true,extraEnvVars[0].name=ETCD_MAX_CLUSTER_VERSION", "3.6 or more"),
+        ("extraEnvVars[0].value=3.5", "allow only one learner"),
         ("args={etcd}", "args starts with etcd"),
         ("image.repository=mirror/etcd,image.tag=3.5.21", "is a version of etcd"),
         (r"podLabels.app\.kubernetes\.io/name=store", "the services would select etcd"),

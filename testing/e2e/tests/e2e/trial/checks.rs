@@ -71,6 +71,12 @@ fn members_with_certificates_and_one_url_on_loopback_are_named_as_left_out() {
     for words in ["not examined: m2", "has left out m2", "not asked"] {
         assert!(report.contains(words), "{words:?} in {report}");
     }
+    cluster.move_leader(0).unwrap();
+    cluster.kill(2).unwrap();
+    let check = [&["takeover", "check"], &as_strs(&flags)[..]].concat();
+    let is_missed =
+        || pintle(&cluster, &check).stdout.contains("no connection to m2").then_some(());
+    assert!(pintle_e2e::wait_until(crate::timing::TIMEOUT, is_missed).is_some());
 }
 
 #[test]
@@ -86,13 +92,19 @@ fn options_come_from_the_process_and_no_option_is_blamed_for_a_unit() {
         ("ExecStart=/usr/bin/etcd --snapshot-count=${COUNT}", 1, "pidof"),
         ("Environment=ETCD_NAME=a\nExecStart=/usr/bin/etcd --pre-vote", 0, "not all options"),
         ("Environment=ETCD_NAME=a\nExecStart=/usr/bin/etcd --ca-file=a", 1, "-ca-file"),
+        ("ExecStart=/usr/bin/etcd --name=%H --no-such-flag", 1, "-no-such-flag"),
+        ("ExecStart=/usr/bin/docker run --rm etcd", 1, "pidof"),
+        ("ExecStart = /usr/bin/etcd \\\n# --debug \\\n--experimental-initial-corrupt-check", 0, ""),
+        ("ETCD_NAME=a\nDAEMON_ARGS=--debug", 0, "also has flags"),
         ("ExecStart=\r\nExecStart=/usr/bin/etcd \\\r\n  --name=a\r\n", 0, ""),
     ] {
         std::fs::write(files.join("etcd.service"), format!("\u{feff}[Service]\n{service}"))
             .unwrap();
         let output = check(&cluster, &files.join("etcd.service").to_string_lossy());
         assert_output(&output, code, words);
-        assert!(!output.stdout.contains("option refused"), "{output:?}");
+        for wrong in ["option refused", "--feature-gates", "single port"] {
+            assert!(!output.stdout.contains(wrong), "{output:?}");
+        }
     }
     let check_process =
         |cluster: &Cluster| check(cluster, &format!("/proc/{}", cluster.member(0).pid().unwrap()));
@@ -100,5 +112,5 @@ fn options_come_from_the_process_and_no_option_is_blamed_for_a_unit() {
     cluster.set_variable(super::MAX_VERSION, "3.4.23");
     cluster.restart(0).unwrap();
     assert_output(&check_process(&cluster), 1, "option refused: --max-cluster-version");
-    assert_output(&check(&cluster, "/proc/"), 1, "no process of etcd");
+    assert_output(&check(&cluster, "/proc/"), 1, "not an etcd process");
 }
