@@ -30,14 +30,14 @@ data-dir: /var/lib/etcd/default
 
 # TLS for https URLs. With trusted-ca-file, clients need a certificate of that CA.
 #client-transport-security:
-#  cert-file: /etc/etcd/pki/m1.crt
-#  key-file: /etc/etcd/pki/m1.key
+#  cert-file: /etc/etcd/pki/server.crt
+#  key-file: /etc/etcd/pki/server.key
 #  trusted-ca-file: /etc/etcd/pki/ca.crt
 #  client-cert-auth: true
 #peer-transport-security:
-#  cert-file: /etc/etcd/pki/m1.crt
-#  key-file: /etc/etcd/pki/m1.key
-#  trusted-ca-file: /etc/etcd/pki/ca.crt
+#  cert-file: /etc/etcd/pki/peer.crt
+#  key-file: /etc/etcd/pki/peer.key
+#  trusted-ca-file: /etc/etcd/pki/peer-ca.crt
 #  client-cert-auth: true
 
 # Size of the data at which writes are refused. Default: 2 GiB.

@@ -13,7 +13,7 @@ use pintle_cli::{FlagKind, flag};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::{at, folder};
+use super::{at, files};
 use crate::commands::Command;
 use crate::commands::signals::Signals;
 use crate::contexts::Contexts;

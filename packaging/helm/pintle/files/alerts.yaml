@@ -237,4 +237,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.file }} of {{ or $labels.pod $labels.instance }} expires soon, or has expired'
-          runbook_url: file:///usr/share/doc/pintle/docs/operate/security.md#renew-certificates
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/certificates.md#renew

@@ -121,6 +121,37 @@ fn diagnose_examines_a_peer_certificate_without_causing_a_warning() {
 }
 
 #[test]
+fn a_context_serves_its_own_endpoints_and_no_others() {
+    check(
+        r#"pintle init prod a=$HOST; pintle context use prod
+        sed "s|/etc/etcd|prod/hosts/a|; s|/var/lib/||" prod/hosts/a/etcd.conf.yml >config
+        pintle --config-file config 2>log &
+        await pintle --endpoints https://$HOST:2379 put color red
+        pintle member update a --peer-urls https://$HOST:2380
+        refuses '0 members have the name' pintle member remove nobody
+        refuses 'would stop without a' pintle cert revoke prod a
+        refuses 'only a, root' pintle cert revoke prod nobody
+        pintle context set prod --endpoints https://$HOST:1
+        refuses 'unknown authority' pintle --endpoints https://$HOST:2379 get color"#,
+    );
+}
+
+#[test]
+fn ambiguous_input_says_how_it_was_read() {
+    check(
+        r#"dev
+        has 'Auth:    off' pintle status
+        has 'no wildcard' pintle grant app '/app/*'
+        has 'TTL(90s)' pintle lock --ttl 1m30s job -- \
+            sh -c 'pintle lease timetolive $(pintle lease list | tail -n 1)'
+        echo '[{"key":"port","value":"8080"}]' >guessed.json
+        has 'decoded from base64' pintle import guessed.json
+        echo '[{"key":"host","value":"a.example"}]' >plain.json
+        refuses 'If the values are plain text' pintle import plain.json"#,
+    );
+}
+
+#[test]
 fn grant_can_be_repeated_and_warns_of_what_it_does_not_limit() {
     check(
         r#"dev

@@ -8,9 +8,10 @@ mod k3s;
 mod kubeadm;
 mod members;
 mod operator;
+mod own_authority;
 mod patroni;
+mod second_year;
 mod secure_cluster;
-mod systemd;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

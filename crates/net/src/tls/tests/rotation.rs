@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
-use super::{Authority, CLOCK_OFFSET, DAY, TempDir, client, is_refused, server};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::{Authority, CLOCK_OFFSET, DAY, TempDir, client, is_refused, pair, server};
 use crate::tls::OutdatedReason::{
     self, InvalidAuthorities, InvalidPair, InvalidRevocationList, KeptAuthority, UnknownAuthority,
 };
@@ -191,5 +193,35 @@ fn an_invalid_file_is_reported_until_it_is_repaired() {
         assert_eq!(member.outdated(), [reason]);
         member.write(name, valid);
         assert_eq!(member.outdated(), []);
+    }
+}
+
+#[tokio::test]
+async fn an_open_connection_ends_only_when_its_certificate_is_withdrawn() {
+    let [own, other, _] = authorities();
+    for (is_revoked, is_incoming) in [(true, true), (true, false), (false, true), (false, false)] {
+        let [member, peer] = [&own, &other].map(|issuer| Member::start(issuer, issuer, true));
+        member.renew(&own);
+        member.trust(&[&own, &other]);
+        peer.trust(&[&own, &other]);
+        let (listener, caller) = if is_incoming { (&member, &peer) } else { (&peer, &member) };
+        let (dialled, accepted, remote) = pair().await;
+        let (accepted, dialled) = tokio::join!(
+            listener.server.accept(accepted, Some(remote)),
+            caller.dialer.secure(dialled, "localhost")
+        );
+        let ends = (accepted.expect("it is trusted").stream, dialled.expect("it is trusted"));
+        let (mut ours, mut theirs) = if is_incoming { ends } else { (ends.1, ends.0) };
+        theirs.write_all(b"12").await.expect("it is open");
+        theirs.flush().await.expect("it is open");
+
+        member.write("crl", "half written");
+        assert_eq!(ours.read_u8().await.ok(), Some(b'1'));
+        match is_revoked {
+            true => member.write("crl", own.revocation_list(&[SERIAL]).der()),
+            false => member.trust(&[&own]),
+        }
+        assert!(ours.read_u8().await.is_err(), "{is_revoked} {is_incoming}");
+        assert!(ours.write_all(b"secret").await.is_err());
     }
 }

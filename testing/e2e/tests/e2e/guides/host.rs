@@ -8,9 +8,8 @@ use pintle_e2e::{Server, TempDir, in_path, workspace_root};
 /// The service of pintle's packages, as far as the guides need it.
 const PINTLE_SERVICE: &str = "\
 [Service]
-Environment=ETCD_DATA_DIR=/var/lib/etcd/default
 EnvironmentFile=/etc/default/etcd
-ExecStart=/usr/bin/pintle
+ExecStart=pintle-service
 ";
 
 /// Replacements for programs of a real host.
@@ -112,21 +111,12 @@ impl Host {
         std::fs::write(file, self.localize(text)).expect("the file can be written");
     }
 
-    /// Gives a file that was copied from another host the paths and loopback address of this one.
-    pub(super) fn adopt(&self, name: &str, from: &Self) {
-        let mut text = std::fs::read_to_string(self.file(name)).expect("the file exists");
-        for own in DIRECTORIES.into_iter().chain(["127.0.0.1"]) {
-            text = text.replace(&from.localize(own), &self.localize(own));
-        }
-        std::fs::write(self.file(name), text).expect("the file can be written");
-    }
-
     /// Runs commands of a guide in a new shell. Returns their output.
     pub(super) fn run(&self, commands: &str) -> String {
         let script = self.localize(commands);
         let mut command = Command::new("bash");
         command.args(["-euo", "pipefail", "-c", &script]).current_dir(&self.root);
-        command.env("PATH", &self.path).env("ROOT", &self.root);
+        command.env("PATH", &self.path).env("ROOT", &self.root).env("XDG_CONFIG_HOME", &self.root);
         let output = pintle_e2e::run(&mut command, "", &self.root).expect("bash can be started");
         let (out, errors) = (output.stdout, output.stderr);
         assert_eq!(output.code, 0, "{script}\n{out}\n{errors}\n{}", self.logs());

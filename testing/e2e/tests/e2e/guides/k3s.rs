@@ -4,7 +4,7 @@ use pintle_e2e::Server;
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::systemd::{create_identity, start_members};
+use super::secure_cluster::start_members;
 
 /// The settings that k3s writes for its embedded etcd at each start, but with a fifth of its times.
 const EMBEDDED_ETCD: &str = "\
@@ -133,18 +133,18 @@ fn k3s_uses_pintle_as_an_external_datastore() {
     let network = Network::new("guide-datastore", 3);
     let host = &network.hosts[0];
     let guide = Guide::read("k3s.md");
-    let environment = start_members(&network.hosts);
-    create_identity(host, &environment, &guide);
-    host.run("mkdir -p /etc/rancher/k3s/etcd; cp pki/ca.crt pki/k3s.* /etc/rancher/k3s/etcd");
+    start_members(host, "");
+    host.run(guide.block("identity"));
+    host.run("mkdir -p /etc/rancher/k3s/etcd; cp prod/clients/k3s/* /etc/rancher/k3s/etcd");
     host.run(guide.block("external"));
     // The simulated k3s reads only this file.
     host.run("mkdir /etc/rancher/k3s/config.yaml.d");
     host.run("cp /etc/rancher/k3s/config.yaml /etc/rancher/k3s/config.yaml.d/datastore.yaml");
     host.write("/etc/systemd/system/k3s.service", "[Service]\nExecStart=k3s\n");
     host.run("systemctl start k3s");
-    let check = format!("{environment}{}", guide.block("external-check"));
+    let check = guide.block("external-check");
     let counted = pintle_e2e::wait_until(std::time::Duration::from_secs(120), || {
-        host.run(&check).contains("\"Count\" : 1").then_some(())
+        host.run(check).contains("\"Count\" : 1").then_some(())
     });
     assert!(counted.is_some(), "k3s has written to the members");
 }

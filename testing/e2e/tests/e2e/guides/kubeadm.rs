@@ -6,7 +6,7 @@ use pintle_e2e::{Server, TempDir, in_path, workspace_root};
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::systemd::{create_identity, start_members};
+use super::secure_cluster::start_members;
 
 /// The manifest that `kubeadm init phase etcd local` of Kubernetes 1.37.2 writes for 10.0.0.1,
 /// without the parts that only a kubelet uses.
@@ -98,26 +98,26 @@ fn pintle_passes_the_checks_for_an_external_etcd() {
     let network = Network::new("guide-external", 3);
     let host = &network.hosts[0];
     let guide = Guide::read("kubeadm.md");
-    let environment = start_members(&network.hosts);
-    create_identity(host, &environment, &guide);
+    start_members(host, "");
+    host.run(guide.block("identity"));
     host.run("mkdir -p /etc/kubernetes/pki/etcd");
     let copied_files = [("ca.crt", "etcd/ca.crt")].into_iter();
     let copied_files = copied_files.chain([
-        ("apiserver.crt", "apiserver-etcd-client.crt"),
-        ("apiserver.key", "apiserver-etcd-client.key"),
+        ("client.crt", "apiserver-etcd-client.crt"),
+        ("client.key", "apiserver-etcd-client.key"),
     ]);
     for (from, to) in copied_files {
-        host.run(&format!("cp pki/{from} /etc/kubernetes/pki/{to}"));
+        host.run(&format!("cp prod/clients/apiserver/{from} /etc/kubernetes/pki/{to}"));
     }
     let versions = host.run(guide.block("external-check"));
     assert_eq!(versions.matches(r#""etcdserver":"3.7.1""#).count(), 3, "{versions}");
-    let script =
-        "own() { ETCDCTL_CERT=pki/apiserver.crt ETCDCTL_KEY=pki/apiserver.key etcdctl $@; }
+    let script = "cd prod/clients/apiserver
+        own() { etcdctl --cert client.crt --key client.key $@; }
         own put /registry/a 1
         own compaction 2
         etcdctl user delete apiserver
         ! own get /registry/a";
-    host.run(&format!("{environment}{script}"));
+    host.run(script);
 }
 
 #[test]

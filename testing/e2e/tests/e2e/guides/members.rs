@@ -29,8 +29,9 @@ fn a_cluster_is_formed_grown_shrunk_healed_and_recovered() {
     in_path("curl");
     let dir = TempDir::new("members");
     std::os::unix::fs::symlink(Server::pintle().path, dir.join("pintle")).unwrap();
-    let script: String =
-        code_blocks("operate/members.md").into_iter().map(|(_, text)| text).collect();
+    // `second_year.rs` runs the blocks for hosts.
+    let blocks = code_blocks("operate/members.md").into_iter();
+    let script: String = blocks.filter(|it| !it.0.contains("host-")).map(|it| it.1).collect();
     let [client, peer] = [(); 2].map(|()| format!(":{}", pintle_e2e::free_port()));
     let script =
         [SETTINGS, &script, RECOVERY].concat().replace(":2379", &client).replace(":2380", &peer);

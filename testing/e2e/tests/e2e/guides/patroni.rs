@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::systemd::{create_identity, start_members};
+use super::secure_cluster::start_members;
 use crate::patroni::nodes::{Programs, poll};
 
 /// The configuration of a node beside the section for etcd, with the shortest TTL that Patroni
@@ -47,14 +47,15 @@ systemctl stop postgres || true
 
 /// Checks that the secrets on a node give no access to other keys, to users, or to the peer port.
 const ONLY_ITS_PREFIX: &str = r#"
-export ETCDCTL_CERT=pki/patroni.crt ETCDCTL_KEY=pki/patroni.key
-for user in '' "patroni:$PASSWORD"; do
-    etcdctl --user="$user" get /service/
+cd prod/clients/patroni
+export ETCDCTL_CERT=client.crt ETCDCTL_KEY=client.key
+etcdctl --user=patroni:secret get /service/
+for user in '' patroni:secret; do
     for command in 'get other' 'put other 1' 'user list' 'snapshot save all.db'; do
         if etcdctl --user="$user" $command; then exit 1; fi
     done
 done
-ask() { curl --fail --cacert pki/ca.crt --cert pki/patroni.crt --key pki/patroni.key "$@"; }
+ask() { curl --fail --insecure --cert client.crt --key client.key "$@"; }
 ask https://10.0.0.2:2379/version
 if ask https://10.0.0.2:2379/v3/kv/range -d '{"key":"YQ=="}'; then exit 1; fi
 ! ask https://10.0.0.2:2380/members
@@ -166,29 +167,22 @@ fn a_running_patroni_cluster_switches_to_pintle() {
     nodes.start();
     let processes = nodes.processes();
 
-    let environment = start_members(hosts);
-    let password = create_identity(&hosts[0], &environment, &guide);
-    let patroni = password.lines().last().unwrap();
-    for host in hosts {
-        host.run(Guide::read_page("operate/security.md").block("peer-names"));
-        host.run(
-            &[&environment, Guide::read_page("operate/upgrades.md").block("restart")].concat(),
-        );
-    }
-    hosts[0].run(&format!("{environment}PASSWORD={patroni}\n{ONLY_ITS_PREFIX}"));
+    start_members(&hosts[0], "");
+    hosts[0].run(&format!("exec <<<$'secret\\nsecret'\n{}", guide.block("identity")));
+    hosts[0].run(ONLY_ITS_PREFIX);
     for host in nodes.hosts {
         hosts[0].run(&format!(
-            "tar -C pki -c ca.crt patroni.crt patroni.key | \
+            "tar -C prod/clients/patroni -c ca.crt client.crt client.key | \
              ssh root@{} 'mkdir /etc/patroni/etcd && tar -C /etc/patroni/etcd -x'",
             host.address()
         ));
         let files = std::fs::read_dir(host.file("/etc/patroni/etcd")).unwrap();
         files.for_each(|file| nodes.programs.change_owner(&file.unwrap().path()).unwrap());
     }
-    nodes.switch(&guide, &guide.block("etcd3").replace("PASSWORD", patroni));
+    nodes.switch(&guide, &guide.block("etcd3").replace("PASSWORD", "secret"));
     assert_eq!(nodes.processes(), processes, "PostgreSQL was not restarted");
     let leader = "etcdctl get /service/demo/leader --print-value-only";
-    assert_eq!(hosts[0].run(&format!("{environment}{leader}")), "p1\n");
+    assert_eq!(hosts[0].run(leader), "p1\n");
     let listed = hosts[1].run(guide.block("check"));
     assert!(listed.contains("| p1 ") && listed.contains("| p2 "), "{listed}");
     guide.assert_complete();

@@ -4,8 +4,28 @@ use super::Guide;
 use super::host::{Host, Network};
 use crate::clients::find_client;
 
-const SERVICE: &str =
-    "[Service]\nExecStart=/usr/bin/pintle --config-file=/etc/etcd/etcd.conf.yml\n";
+/// Members that refuse changes for five seconds after a start would only make a test longer.
+pub(super) const QUICK_CHANGES: &str = "strict-reconfig-check: false";
+
+/// Sets up the cluster of the guide from the first host, with further lines in its config files.
+pub(super) fn start_members(admin: &Host, settings: &str) {
+    let guide = Guide::read("secure-cluster.md");
+    admin.run(guide.block("init"));
+    admin.run(&format!("echo '{settings}' | tee -a prod/hosts/*/etcd.conf.yml"));
+    start_folder(admin);
+    admin.run(guide.block("application"));
+}
+
+/// Starts the members of an existing folder, and turns authentication on.
+pub(super) fn start_folder(admin: &Host) {
+    let guide = Guide::read("secure-cluster.md");
+    admin.run("pintle context set prod --command-timeout 20s");
+    admin.run(&["start", "auth", "join"].map(|name| guide.block(name)).concat());
+}
+
+pub(super) fn restart_members(admin: &Host) {
+    admin.run(Guide::read_page("operate/upgrades.md").block("restart"));
+}
 
 /// Uses the certificate of the application with etcd's client, a Python client and curl.
 const AS_APPLICATION: &str = r#"
@@ -30,24 +50,29 @@ until curl -sw '%{certs}' --cacert prod/authority/ca.crt --cert prod/clients/app
     --key prod/clients/app/client.key https://10.0.0.2:2379/version |
     grep -F -- \"$(sed -n 2p prod/hosts/b/pki/server.crt)\"; do sleep 0.2; done";
 
+/// `status` and `snapshot save` with one member down, with two, and with all.
+const OUTAGES: &str = r#"
+says() { until grep -F "$1" <<<"$(pintle status --command-timeout 1s 2>&1)"; do sleep 1; done; }
+systemctl stop pintle; says 'no answer'
+pintle snapshot save saved.db
+ssh root@10.0.0.2 systemctl stop pintle; says 'needs 2 of the 3'
+if pintle snapshot save outdated.db --command-timeout 1s; then exit 1; fi
+pintle --endpoints https://10.0.0.3:2379 snapshot save last.db
+ssh root@10.0.0.3 systemctl stop pintle; says 'Connection refused'
+"#;
+
 #[test]
 #[ignore = "needs etcd, and clients in other languages"]
-fn twelve_commands_lead_to_a_secure_cluster_that_heals_grows_and_renews() {
-    let (network, guide) = (Network::new("guide-secure", 4), Guide::read("secure-cluster.md"));
+fn twelve_commands_lead_to_a_secure_cluster_that_renews_and_reports_outages() {
+    let (network, guide) = (Network::new("guide-secure", 3), Guide::read("secure-cluster.md"));
     let admin = &network.hosts[0];
-    let run = |script: &str| admin.run(&format!("export XDG_CONFIG_HOME=$PWD\n{script}"));
-    let prepare = |host: &Host, name| {
-        host.write("/etc/systemd/system/pintle.service", SERVICE);
-        let config = admin.file(&format!("prod/hosts/{name}/etcd.conf.yml"));
-        std::fs::write(&config, host.localize(&std::fs::read_to_string(&config).unwrap())).unwrap();
-    };
-    let printed = commands_in(&run(guide.block("init")));
-    network.hosts.iter().zip(["a", "b", "c"]).for_each(|(host, name)| prepare(host, name));
+    let run = |script: &str| admin.run(script);
+    let printed = run(&format!("{} | printed", guide.block("init").trim()));
     let steps = ["start", "auth", "join", "application"].map(|name| guide.block(name)).concat();
-    assert_eq!(admin.localize(&printed), admin.localize(&steps));
+    assert_eq!(printed, admin.localize(&steps));
     let is_command = |line: &&str| !line.starts_with(' ') && *line != "done";
     assert!(steps.lines().filter(is_command).count() < 12, "`init` is one more");
-    assert!(run(&steps).contains("Alarms:  none"));
+    assert!(run(&steps).contains("Alarms:  none\nAuth:    on"));
     let python = find_client("python").join("python/bin/python");
     let etcdctl = pintle_testkit::etcd_binary("etcdctl");
     let as_application = AS_APPLICATION
@@ -55,19 +80,11 @@ fn twelve_commands_lead_to_a_secure_cluster_that_heals_grows_and_renews() {
         .replace("ETCDCTL", etcdctl.to_str().unwrap());
     run(&as_application);
 
-    run(&commands_in(&run(guide.block("renew"))));
+    run("pintle cert renew prod | printed >steps; . steps");
     run(SHOWS_RENEWED);
-    network.hosts[2].run("systemctl stop pintle; rm -r /var/lib/etcd/*; systemctl start pintle");
-    run("until curl -sf http://10.0.0.3:2381/readyz; do sleep 0.2; done");
-    let printed = commands_in(&run(guide.block("member")));
-    prepare(&network.hosts[3], "d");
-    run(&printed);
-    run("until pintle status | grep '^d .* follower'; do sleep 0.2; done");
     run(&as_application);
+    run(OUTAGES);
+    // `operator.rs` runs it.
+    guide.block("backups");
     guide.assert_complete();
-}
-
-/// Returns the indented lines of an output.
-fn commands_in(output: &str) -> String {
-    output.split_inclusive('\n').filter_map(|line| line.strip_prefix("     ")).collect()
 }
