@@ -3,11 +3,13 @@ package main
 
 import (
 	"cmp"
+	"crypto/tls"
 	"log"
 	"os"
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -22,12 +24,30 @@ const usage = `commands:
 
 func connect() (*clientv3.Client, error) {
 	endpoints := cmp.Or(os.Getenv("ETCDCTL_ENDPOINTS"), "127.0.0.1:2379")
+	tlsConfig, err := loadTLS()
+	if err != nil {
+		return nil, err
+	}
 	return clientv3.New(clientv3.Config{
 		Endpoints: strings.Split(endpoints, ","),
+		TLS:       tlsConfig,
 		// Pings detect a member that has died without closing its connections.
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 3 * time.Second,
 	})
+}
+
+// loadTLS returns the settings for TLS, or nil for a cluster without TLS.
+func loadTLS() (*tls.Config, error) {
+	files := transport.TLSInfo{
+		TrustedCAFile: os.Getenv("ETCDCTL_CACERT"),
+		CertFile:      os.Getenv("ETCDCTL_CERT"),
+		KeyFile:       os.Getenv("ETCDCTL_KEY"),
+	}
+	if files.TrustedCAFile == "" {
+		return nil, nil
+	}
+	return files.ClientConfig()
 }
 
 // forever starts a task again whenever it has failed.

@@ -3,17 +3,26 @@ import static java.util.concurrent.TimeUnit.SECONDS;
 
 import io.etcd.jetcd.ByteSequence;
 import io.etcd.jetcd.Client;
+import java.io.File;
 import java.time.Duration;
+import javax.net.ssl.SSLException;
 
 /** The examples of the guides, as one program with a command for each. */
 final class Main {
   private static final String USAGE =
       "commands: reload NAME | register NAME INSTANCE ADDRESS | discover NAME | lead NAME HOST";
 
-  static Client connect() {
+  static Client connect() throws SSLException {
     String endpoints = System.getenv().getOrDefault("ETCDCTL_ENDPOINTS", "127.0.0.1:2379");
-    return Client.builder()
-        .target("ip:///" + endpoints)
+    var builder = Client.builder();
+    if (System.getenv("ETCDCTL_CACERT") != null) {
+      var ca = new File(System.getenv("ETCDCTL_CACERT"));
+      var cert = new File(System.getenv("ETCDCTL_CERT"));
+      var key = new File(System.getenv("ETCDCTL_KEY"));
+      builder.sslContext(tls -> tls.trustManager(ca).keyManager(cert, key));
+    }
+    return builder
+        .target("ip:///" + endpoints.replace("https://", ""))
         // Otherwise, calls that we have given up on would pile up while the cluster is down.
         .waitForReady(false)
         // Pings detect a member that has died without closing its connections.
@@ -23,7 +32,7 @@ final class Main {
         .build();
   }
 
-  public static void main(String[] args) throws InterruptedException {
+  public static void main(String[] args) throws InterruptedException, SSLException {
     Client client = connect();
     while (true) {
       try {

@@ -12,7 +12,7 @@ from services import discover, register
 
 def connect() -> etcd3.Etcd3Client:
     # The library takes one host and port, and joins them for gRPC. There, "ipv4:" starts a list.
-    endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "127.0.0.1:2379")
+    endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "127.0.0.1:2379").replace("https://", "")
     host, port = f"ipv4:{endpoints}".rsplit(":", 1)
     options = {
         "grpc.lb_policy_name": "round_robin",
@@ -22,7 +22,14 @@ def connect() -> etcd3.Etcd3Client:
         "grpc.http2.ping_timeout_ms": 3000,
         "grpc.http2.max_pings_without_data": 0,
     }
-    return etcd3.client(host, port, timeout=3, grpc_options=list(options.items()))
+    files = {}
+    if "ETCDCTL_CACERT" in os.environ:
+        files["ca_cert"] = os.environ["ETCDCTL_CACERT"]
+        files["cert_cert"] = os.environ["ETCDCTL_CERT"]
+        files["cert_key"] = os.environ["ETCDCTL_KEY"]
+        # gRPC expects one name in the certificates of all members. `pintle init` adds this one.
+        options["grpc.ssl_target_name_override"] = "127.0.0.1"
+    return etcd3.client(host, port, timeout=3, grpc_options=list(options.items()), **files)
 
 
 def main() -> None:

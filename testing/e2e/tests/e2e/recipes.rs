@@ -2,6 +2,7 @@
 
 mod failures;
 mod page;
+mod tls;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

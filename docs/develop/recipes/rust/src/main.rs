@@ -6,8 +6,9 @@ mod services;
 mod session;
 
 use std::time::Duration;
+use std::{env, fs};
 
-use etcd_client::{Client, ConnectOptions};
+use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -16,20 +17,26 @@ const USAGE: &str =
     "commands: reload NAME | register NAME INSTANCE ADDRESS | discover NAME | lead NAME HOST";
 
 async fn connect() -> Result<Client> {
-    let endpoints = std::env::var("ETCDCTL_ENDPOINTS").unwrap_or("127.0.0.1:2379".to_owned());
+    let endpoints = env::var("ETCDCTL_ENDPOINTS").unwrap_or("127.0.0.1:2379".to_owned());
     let endpoints: Vec<_> = endpoints.split(',').collect();
-    let options = ConnectOptions::new()
+    let mut options = ConnectOptions::new()
         .with_require_leader(true)
         .with_connect_timeout(3 * SECOND)
         // Pings detect a member that has died without closing its connections.
         .with_keep_alive(10 * SECOND, 3 * SECOND)
         .with_keep_alive_while_idle(false);
+    if let Ok(ca) = env::var("ETCDCTL_CACERT") {
+        let cert = fs::read(env::var("ETCDCTL_CERT")?)?;
+        let key = fs::read(env::var("ETCDCTL_KEY")?)?;
+        let tls = TlsOptions::new().ca_certificate(Certificate::from_pem(fs::read(ca)?));
+        options = options.with_tls(tls.identity(Identity::from_pem(cert, key)));
+    }
     Ok(Client::connect(endpoints, Some(options)).await?)
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let args: Vec<_> = std::env::args().skip(1).collect();
+    let args: Vec<_> = env::args().skip(1).collect();
     let args: Vec<_> = args.iter().map(String::as_str).collect();
     let client = &mut connect().await?;
     loop {
