@@ -27,7 +27,8 @@ pub(super) const COMMAND: Command = Command {
 };
 
 /// Puts the keys on standard input before those that a host has, and drops none.
-const ADD_KEYS: &str = r#"ADD_KEYS='cd /etc/etcd/pki && umask 077 && awk "seen[\$0]++ == 0" - backup.key >.new &&
+const ADD_KEYS: &str = r#"ADD_KEYS='cd /etc/etcd/pki && umask 077 &&
+         awk "seen[\$0]++ == 0" - backup.key >.new &&
          chown etcd: .new && sync .new && mv -f .new backup.key'"#;
 
 async fn run(context: &mut Context) -> Result<(), Error> {
@@ -169,7 +170,9 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
             "If {name} has had more than its own three files, such as this folder or a login on the\n   \
              hosts, see \"Replace the authorities\" in docs/operate/certificates.md."
         )),
-        Kind::Client => all.push(format!("If {name} needs a new key, run `pintle cert client {dir} {name}`.")),
+        Kind::Client => all.push(format!(
+            "If {name} needs a new key, run `pintle cert client {dir} {name}`."
+        )),
         Kind::Gateway => all.push(format!(
             "If {name} needs a new key, run `pintle cert client {dir} {name} --gateway`, and\n   \
              change its password with `pintle user passwd {name}`."
