@@ -4,7 +4,8 @@ use super::Guide;
 use super::host::{Host, Network};
 use super::secure_cluster::{QUICK_CHANGES, restart_members, start_folder, start_members};
 
-const FUNCTIONS: &str = include_str!("second_year.sh");
+const FUNCTIONS: &str =
+    concat!(". '", env!("CARGO_MANIFEST_DIR"), "/tests/e2e/guides/second_year.sh'\n");
 
 fn run(admin: &Host, script: &str) -> String {
     admin.run(&format!("{FUNCTIONS}set -x\n{script}"))
@@ -55,7 +56,7 @@ const NEW_AUTHORITIES: &str = "cp -r prod second; hold second/clients/oncall/cli
 const AFTER_A_SWAP: &str = r#"pintle cert revoke prod shop >output; take_steps
     pintle grant patroni /service/ --with-password <<<$'secret\nsecret'
     echo "SERVER=$ETCD" >/etc/default/etcd; systemctl restart pintle; whole 3
-    assert_withdrawn $(ls prod/revoked/shop-*/client.crt | sed 's/.crt$//')
+    assert_withdrawn prod/revoked/shop-*/client
     cd prod/clients/patroni
     call() { curl -sk --cert client.crt --key client.key https://10.0.0.1:2379/v3/"$@"; }
     token=$(call auth/authenticate -d '{"name":"patroni","password":"secret"}' |

@@ -48,14 +48,16 @@ opens() {
   curl -fsk --cert "$1.crt" --key "$1.key" "https://$2/version"
 }
 
-# Checks that the keys open no port of any host.
+# Checks that the keys, which may be patterns, open no port of any host.
 assert_withdrawn() {
-  local key address addresses
+  local pattern files file address addresses
   addresses=$(pintle member list | grep -oE '[0-9.]+:23(79|80)')
-  for key; do
-    [[ -e $key.key ]]
-    for address in $addresses; do
-      if opens "$key" "$address"; then return 1; fi
+  for pattern; do
+    files=$(compgen -G "$pattern.key")
+    for file in $files; do
+      for address in $addresses; do
+        if opens "${file%.key}" "$address"; then return 1; fi
+      done
     done
   done
 }
