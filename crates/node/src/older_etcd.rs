@@ -62,7 +62,9 @@ async fn propose_checked(
     }
     let can_nest = version_compat::knows_nested_txns(driver.views().members.cluster_version());
     let [in_success, in_failure] = match request.txn.as_mut().filter(|_| can_nest) {
-        Some(txn) => [&mut txn.success, &mut txn.failure].map(|ops| nest_ranges(ops)),
+        Some(txn) => {
+            [&mut txn.success, &mut txn.failure].map(|ops| nest_ranges(ops, ignores_revision))
+        }
         None => Default::default(),
     };
     let (mut reply, revision) = driver.propose(request).await?;
@@ -83,12 +85,19 @@ fn is_known_to_pass(views: &Views, request: &InternalRaftRequest) -> bool {
 /// Returns whether an old etcd may execute a user's request although its auth revision is outdated.
 fn may_ignore_auth_revision(views: &Views, request: &InternalRaftRequest) -> bool {
     let has_user = request.header.as_ref().is_some_and(|header| header.auth_revision != 0);
-    let mut ops = request.txn.iter().flat_map(|txn| txn.success.iter().chain(&txn.failure));
+    let has_alarm = [AlarmType::Nospace, AlarmType::Corrupt].map(|it| views.alarms.is_active(it));
+    let is_unchecked = has_alarm.contains(&true)
+        && version_compat::skips_auth_during_alarms(views.members.cluster_version());
     has_user
         && views.auth.is_enabled()
-        && (views.alarms.is_active(AlarmType::Nospace)
-            || views.alarms.is_active(AlarmType::Corrupt)
-            || ops.any(|op| matches!(op.request, Some(Op::RequestTxn(_)))))
+        && (is_unchecked || request.txn.as_ref().is_some_and(has_only_nested_writes))
+}
+
+/// An outermost comparison, put or deletion makes every etcd check the auth revision.
+fn has_only_nested_writes(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    txn.compare.is_empty()
+        && ops.all(|op| matches!(op.request, Some(Op::RequestTxn(_) | Op::RequestRange(_))))
 }
 
 /// Returns whether an administrator revokes a lease, which only an old etcd rejects as outdated.
@@ -100,11 +109,12 @@ fn is_revoke_of_admin(views: &Views, request: &InternalRaftRequest) -> bool {
 }
 
 /// Moves each range that names a revision into a transaction of its own, where every etcd checks
-/// it. A check before the proposal could be overtaken by a compaction. Returns their positions.
-fn nest_ranges(ops: &mut [RequestOp]) -> Vec<usize> {
+/// it. A check before the proposal could be overtaken by a compaction. Without an auth revision,
+/// `all` ranges must move for the sake of their permissions. Returns their positions.
+fn nest_ranges(ops: &mut [RequestOp], all: bool) -> Vec<usize> {
     let mut positions = Vec::new();
     for (position, op) in ops.iter_mut().enumerate() {
-        if matches!(&op.request, Some(Op::RequestRange(range)) if range.revision != 0) {
+        if matches!(&op.request, Some(Op::RequestRange(range)) if all || range.revision != 0) {
             let success = vec![std::mem::take(op)];
             op.request = Some(Op::RequestTxn(TxnRequest { success, ..TxnRequest::default() }));
             positions.push(position);

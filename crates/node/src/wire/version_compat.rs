@@ -27,6 +27,8 @@ const LEARNER_SUPPORT: Version = Version::new(3, 4);
 const NESTED_TXNS: Version = Version::new(3, 3);
 /// First version that tolerates the activation of an alarm of any type.
 const UNKNOWN_ALARMS: Version = Version::new(3, 6);
+/// First version that still checks permissions while an alarm is active.
+const AUTH_DURING_ALARMS: Version = Version::new(3, 6);
 /// First version that checks a request on all members as on the one whose client waits.
 const CHECKS_ON_ALL_MEMBERS: Version = Version::new(3, 7);
 
@@ -57,6 +59,11 @@ pub(crate) fn logs_plain_passwords(cluster_version: Option<Version>) -> bool {
 /// Returns whether a member may execute a request that the others reject.
 pub(crate) fn skips_checks(cluster_version: Option<Version>) -> bool {
     may_have_members_older_than(cluster_version, CHECKS_ON_ALL_MEMBERS)
+}
+
+/// Returns whether a member may check no permission while an alarm is active.
+pub(crate) fn skips_auth_during_alarms(cluster_version: Option<Version>) -> bool {
+    may_have_members_older_than(cluster_version, AUTH_DURING_ALARMS)
 }
 
 /// Returns whether all members know transactions in transactions.
