@@ -74,7 +74,10 @@ fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
         let text = format!("the cluster is not available: {of_all}, {needed} are needed{reason}");
         findings.push(Finding::error(text, remedy));
     } else if may_run == needed && may_run < count {
-        let text = format!("{of_all}, and all of them are needed");
+        let text = match may_run == answering {
+            true => format!("{of_all}, and all of them are needed"),
+            false => format!("only {may_run} of {count} voting members run, and all are needed"),
+        };
         findings.push(Finding::warning(text, "start the missing members before you stop another"));
     } else if count == 2 {
         let text = "the cluster stops if one of its two voting members fails";

@@ -83,8 +83,10 @@ fn check_file(path: &Path) -> io::Result<Vec<Finding>> {
     let mut bytes = Vec::new();
     let mut decoder = DecodeReaderBytesBuilder::new();
     decoder.strip_bom(true).build(fs::File::open(path)?).read_to_end(&mut bytes)?;
-    let text = Vec::from_iter(lines(&String::from_utf8_lossy(&bytes))).join("\n");
-    let text = text.replace("\\\n", " ");
+    let text = String::from_utf8_lossy(&bytes);
+    // A continued line goes on after a comment, but ends at an empty line.
+    let kept = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
+    let text = (Vec::from_iter(kept).join("\n") + "\n").replace("\\\n", " ");
     let mut server = server_command()?;
     match Options::read(&text) {
         Options::ConfigFile => run(server.arg("--config-file").arg(path)),

@@ -93,6 +93,8 @@ fn options_come_from_the_process_and_no_option_is_blamed_for_a_unit() {
         ("Environment=ETCD_NAME=a\nExecStart=/usr/bin/etcd --pre-vote", 0, "not all options"),
         ("Environment=ETCD_NAME=a\nExecStart=/usr/bin/etcd --ca-file=a", 1, "-ca-file"),
         ("ExecStart=/usr/bin/etcd --name=%H --no-such-flag", 1, "-no-such-flag"),
+        ("ExecStart=/usr/bin/etcd --name=a \\\n\nRestart=always", 0, ""),
+        ("ExecStart=/usr/bin/etcd --name=a \\", 0, ""),
         ("ExecStart=/usr/bin/docker run --rm etcd", 1, "pidof"),
         ("ExecStart = /usr/bin/etcd \\\n# --debug \\\n--experimental-initial-corrupt-check", 0, ""),
         ("ETCD_NAME=a\nDAEMON_ARGS=--debug", 0, "also has flags"),
