@@ -59,7 +59,9 @@ pub(crate) async fn examine(client: &ClusterClient) -> Option<Access> {
 
 /// Returns the words of `status` about authentication.
 pub(crate) fn summary(cluster: &Cluster) -> &'static str {
-    let Some(access) = &cluster.access else { return "unknown without a working leader" };
+    let Some(access) = &cluster.access else {
+        return "unknown, because no member has served a read";
+    };
     // etcd 3.4 does not tell, but cannot turn it on without this user.
     let lacks_root =
         |users: &Vec<(String, _)>| users.len() < MAX_USERS && users.iter().all(|it| it.0 != "root");

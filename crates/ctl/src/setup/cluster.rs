@@ -22,13 +22,12 @@ use crate::Error;
 /// The time limit for a connection or a call.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-fn tls(folder: &Folder, client_dir: &Path, protocol: &str) -> Result<Arc<ClientTls>, Error> {
+fn tls(certificate: &Path, trusts_all: bool, protocol: &str) -> Result<Arc<ClientTls>, Error> {
     let info = TlsInfo {
-        cert_file: client_dir.join("client.crt").into(),
-        key_file: client_dir.join("client.key").into(),
-        trusted_ca_file: client_dir.join("ca.crt").into(),
-        // A rotation must also get past expired certificates of the hosts. No call has a secret.
-        insecure_skip_verify: folder.register.rotation == Some(Rotation::ClientKeys),
+        cert_file: certificate.into(),
+        key_file: certificate.with_extension("key").into(),
+        trusted_ca_file: certificate.with_file_name("ca.crt").into(),
+        insecure_skip_verify: trusts_all,
         ..TlsInfo::default()
     };
     ClientTls::new(&info, &[protocol]).map_err(|error| Error::failed(error.to_string()))
@@ -42,9 +41,12 @@ pub(super) async fn call<T>(
     calls: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
 ) -> Result<(String, T), Error> {
     let mut failure = "the folder has no key of an administrator".to_owned();
+    // A rotation must also get past expired certificates of the hosts. No call has a secret.
+    let trusts_all = folder.register.rotation == Some(Rotation::ClientKeys);
     for host in folder.hosts()? {
         for admin in admins {
-            let Ok(tls) = tls(folder, &folder.client_dir(admin), "h2") else { continue };
+            let certificate = folder.client_dir(admin).join("client.crt");
+            let Ok(tls) = tls(&certificate, trusts_all, "h2") else { continue };
             let client = ClusterClient::pick_first(pintle_client::Options {
                 endpoints: vec![host.client_url()],
                 dial_timeout: TIMEOUT,
@@ -127,8 +129,8 @@ pub(super) async fn offer(url: &str) -> Result<Offer, String> {
 
 /// Returns whether the member at a URL completes a handshake with a client, and then ends the
 /// connection without an answer. That is how members refuse a revoked certificate.
-pub(super) async fn refuses(folder: &Folder, client_dir: &Path, url: &str) -> Result<bool, Error> {
-    let tls = tls(folder, client_dir, "http/1.1")?;
+pub(super) async fn refuses(certificate: &Path, url: &str) -> Result<bool, Error> {
+    let tls = tls(certificate, true, "http/1.1")?;
     let is_refused = async {
         let mut stream = tls.connect(&Url::parse(url).ok()?).await.ok()?;
         let sent = stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await;

@@ -31,6 +31,9 @@ pub(super) const PEER_CA: &str = "peer-ca.crt";
 pub(super) const BACKUP_KEY: &str = "authority/backup.key";
 pub(super) const CONFIG: &str = "etcd.conf.yml";
 pub(super) const REVOCATION_LIST: &str = "pki/revoked.crl";
+/// A random line for each revocation and each step of a rotation. A host takes no files from a
+/// copy of the folder that lacks one of its lines.
+pub(super) const CHANGES: &str = "pki/changes";
 
 pub(super) struct Folder {
     pub(super) path: PathBuf,
@@ -85,6 +88,18 @@ pub(super) fn create_authorities(dir: &Path) -> Result<(), Error> {
     Authority::create(&dir.join(PEER_CA), "peers")
 }
 
+/// Adds the other lines of those files that exist.
+fn merge_lines(mut lines: Vec<String>, paths: &[PathBuf]) -> Result<Vec<String>, Error> {
+    for path in paths.iter().filter(|path| path.exists()) {
+        for line in read(path)?.lines().map(str::to_owned) {
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+    }
+    Ok(lines)
+}
+
 impl Folder {
     /// Begins a folder in an empty directory.
     pub(super) fn create(path: &Path) -> Result<Self, Error> {
@@ -131,7 +146,8 @@ impl Folder {
             return Authority::open(&path);
         }
         Err(Error::failed(format!(
-            "{} is missing: put the authorities back. If they are lost, run `pintle cert rotate {}`",
+            "{} is missing: put the authorities back. If they are lost, run `pintle cert rotate \
+             {}`. If you have your own authority, see docs/install/own-authority.md instead",
             path.display(),
             self.word()
         )))
@@ -260,7 +276,22 @@ impl Folder {
             write(&dir.join("pki/backup.key"), read(&self.path.join(BACKUP_KEY))?)?;
             write(&dir.join(REVOCATION_LIST), list)?;
             self.fill(&Holder::new(Kind::Host, &host.name), dir, &host.certified_addresses())
-        })
+        })?;
+        self.merge_changes(None)
+    }
+
+    /// Records a change that no earlier copy of the folder may undo.
+    pub(super) fn note_change(&self) -> Result<(), Error> {
+        self.merge_changes(Some(random_hex::<8>()?))
+    }
+
+    /// Gives each host the changes of all hosts, and perhaps a new one.
+    pub(super) fn merge_changes(&self, new: Option<String>) -> Result<(), Error> {
+        let paths =
+            Vec::from_iter(self.hosts()?.iter().map(|it| self.host_dir(&it.name).join(CHANGES)));
+        let lines = merge_lines(Vec::from_iter(new), &paths)?;
+        let text: String = lines.into_iter().map(|line| line + "\n").collect();
+        paths.iter().try_for_each(|path| write(path, &text))
     }
 
     fn revocation_list(&self) -> Result<Vec<u8>, Error> {
@@ -279,17 +310,11 @@ impl Folder {
     }
 
     /// Gives each key file of the folder these lines, followed by those of all key files.
-    pub(super) fn merge_backup_keys(&self, mut lines: Vec<String>) -> Result<(), Error> {
+    pub(super) fn merge_backup_keys(&self, lines: Vec<String>) -> Result<(), Error> {
         let hosts = directories(&self.path.join("hosts"))?;
         let mut paths = vec![self.path.join(BACKUP_KEY)];
         paths.extend(hosts.iter().map(|name| self.host_dir(name).join("pki/backup.key")));
-        for path in paths.iter().filter(|path| path.exists()) {
-            for line in read(path)?.lines().map(str::to_owned) {
-                if !lines.contains(&line) {
-                    lines.push(line);
-                }
-            }
-        }
+        let lines = merge_lines(lines, &paths)?;
         if lines.is_empty() {
             let remedy = "copy /etc/etcd/pki/backup.key from a host there";
             return Err(Error::failed(format!("{} is missing: {remedy}", paths[0].display())));

@@ -51,7 +51,7 @@ pub(super) fn pintle(context: &Context, folder: &Folder) -> Result<String, Error
 }
 
 /// Edits the contexts of the folder. `edit` returns the end of a sentence about a change.
-pub(super) fn update(
+fn update(
     context: &mut Context,
     folder: &Folder,
     edit: impl Fn(&mut Settings) -> Option<String>,
@@ -66,6 +66,23 @@ pub(super) fn update(
     }
     contexts.write()?;
     context.write_line(changes.join("\n"))
+}
+
+/// Gives the certificate of an administrator to the contexts of some clients.
+pub(super) fn change_client(
+    context: &mut Context,
+    folder: &Folder,
+    admin: &str,
+    is_replaced: impl Fn(&str) -> bool,
+) -> Result<(), Error> {
+    let mut files = settings(&folder.client_dir(admin), &[])?;
+    files.remove("endpoints");
+    update(context, folder, |settings| {
+        is_replaced(&client_of(settings, folder)?).then(|| {
+            settings.extend(files.clone());
+            format!("has the certificate of {admin}")
+        })
+    })
 }
 
 /// Gives the folder's hosts to each context that has only endpoints of these earlier hosts. Others
@@ -86,7 +103,7 @@ pub(super) fn follow_hosts(
     })
 }
 
-/// Stores a context with the name of the folder, unless there is one.
+/// Stores a context with the name of the folder, unless there is one that works.
 pub(super) fn add_if_missing(
     context: &mut Context,
     folder: &Folder,
@@ -94,8 +111,9 @@ pub(super) fn add_if_missing(
 ) -> Result<(), Error> {
     let mut contexts = Contexts::read(context)?;
     let name = folder.path.canonicalize()?.file_name().unwrap_or_default().display().to_string();
-    if contexts.contexts.contains_key(&name) {
-        return Ok(());
+    if let Some(stored) = contexts.contexts.get(&name) {
+        let lost = client_of(stored, folder).filter(|client| !folder.client_dir(client).exists());
+        return change_client(context, folder, admin, |client| Some(client) == lost.as_deref());
     }
     contexts.contexts.insert(name.clone(), settings(&folder.client_dir(admin), &folder.hosts()?)?);
     contexts.write()?;

@@ -4,8 +4,10 @@
 
 use std::path::Path;
 
+use super::folder::{CHANGES, CONFIG, Folder};
 use super::host::{Host, list};
 use super::shell_word;
+use crate::Error;
 
 /// The files of a host that are replaced together. The key of the backups is never among them.
 pub(super) const AUTHORITY_FILES: &str = "pki/ca.crt pki/peer-ca.crt";
@@ -21,6 +23,8 @@ START='mkdir -p /etc/etcd && tar -C /etc/etcd -xk && chown -R etcd: /etc/etcd &&
 /// without the right owner, would refuse everyone.
 const UNPACK: &str = "\
 UNPACK='cd /etc/etcd && rm -rf .new && mkdir -m 700 .new && tar -C .new -x &&
+         if grep -qsvxFf .new/pki/changes pki/changes; then rm -rf .new;
+         echo This copy of the folder is outdated: see docs/operate/certificates.md; exit 1; fi &&
          chown -R etcd: .new && sync .new/pki/* && mv -f .new/pki/* pki && rm -rf .new'";
 
 /// Returns the commands that install and start some members.
@@ -28,9 +32,22 @@ pub(super) fn start(folder: &Path, hosts: &[Host]) -> String {
     format!("     {START}\n{}", copy(folder, hosts, "etcd.conf.yml pki", "START"))
 }
 
-/// Returns the commands that replace some files of running members.
-pub(super) fn send(folder: &Path, hosts: &[Host], files: &str) -> String {
-    format!("     {UNPACK}\n{}", copy(folder, hosts, files, "UNPACK"))
+/// Returns the commands that replace some files of running members. Writes the list of changes
+/// that goes with them, which an older folder lacks.
+pub(super) fn send(folder: &Folder, hosts: &[Host], files: &str) -> Result<String, Error> {
+    folder.merge_changes(None)?;
+    let lines = copy(&folder.path, hosts, &format!("{files} {CHANGES}"), "UNPACK");
+    Ok(format!("     {UNPACK}\n{lines}"))
+}
+
+/// Returns the step with which a member that loses its data later finds all of these hosts.
+pub(super) fn update_join(hosts: &[Host]) -> String {
+    let peers = list(hosts, Host::peer_url);
+    let edit = format!("ssh root@$host 'sed -i \"/^join:/c join: {peers}\" /etc/etcd/{CONFIG}'");
+    format!(
+        "Tell the hosts where to find each other after a loss of data:\n{}",
+        for_each(hosts, &edit)
+    )
 }
 
 /// Returns a line for each host, which sends some of its files to the command in a variable.

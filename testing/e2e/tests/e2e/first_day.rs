@@ -109,7 +109,7 @@ fn init_refuses_wrong_input_whole_and_keeps_its_keys_private() {
 #[test]
 fn diagnose_examines_a_peer_certificate_without_causing_a_warning() {
     check(
-        r#"pintle init prod a=$HOST; pintle context use prod; pintle cert member prod b=other
+        r#"pintle init prod a=$HOST; pintle context use prod; pintle cert member prod b=${HOST}0
         cp prod/hosts/b/pki/peer.* prod/hosts/a/pki
         sed "s|/etc/etcd|prod/hosts/a|; s|/var/lib/||" prod/hosts/a/etcd.conf.yml >config
         echo 'log-level: debug' >>config

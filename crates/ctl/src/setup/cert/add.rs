@@ -55,6 +55,12 @@ fn add_client(context: &mut Context) -> Result<(), Error> {
         false => Kind::Client,
     };
     let (dir, endpoints) = issue(&mut folder, kind, &name)?;
+    if kind == Kind::Admin {
+        return context.write_line(format_args!(
+            "The three files in {dir} allow everything. Log in with them as root:\n     \
+             pintle --cert {dir}/client.crt --key {dir}/client.key status"
+        ));
+    }
     let (password, user) = match kind {
         Kind::Gateway => (" --with-password", format!(" --user {name}")),
         _ => ("", String::new()),
@@ -70,6 +76,11 @@ fn add_client(context: &mut Context) -> Result<(), Error> {
 async fn add_admin(context: &mut Context) -> Result<(), Error> {
     let (mut folder, name) = open(context, "admin DIR USER")?;
     let pintle = own_contexts::pintle(context, &folder)?;
+    if folder.admins()?.contains(&name) {
+        // A restored cluster may lack the user.
+        context.write_line(format_args!("{name} has a certificate already, and keeps it."))?;
+        return add_user(context, &folder, &pintle, &name).await.map(drop);
+    }
     let (dir, endpoints) = issue(&mut folder, Kind::Admin, &name)?;
     add_user(context, &folder, &pintle, &name).await?;
     let cluster = shell_word(folder.path.canonicalize()?.file_name().unwrap_or_default().as_ref());
@@ -92,16 +103,18 @@ async fn add_member(context: &mut Context) -> Result<(), Error> {
     let pintle = own_contexts::pintle(context, &folder)?;
     folder.add_host(&host, &host.config(&join, true))?;
     let user = crate::setup::folder::host_user(&host.name);
-    if cluster::host_users(&folder)?.contains(&user)
-        && add_user(context, &folder, &pintle, &user).await?
+    if !cluster::host_users(&folder)?.contains(&user)
+        || add_user(context, &folder, &pintle, &user).await?
     {
         own_contexts::follow_hosts(context, &folder, &others)?;
     }
     context.write_line(format_args!(
         "If the others have backups or further settings, add these to {}.\n\
-         Install pintle's package on the host. The member joins by itself when you start it:\n{}",
+         Install pintle's package on the host. The member joins by itself when you start it:\n\
+         {}\n{}",
         folder.host_dir(&host.name).join(CONFIG).display(),
-        steps::start(&folder.path, &[host])
+        steps::start(&folder.path, &[host]),
+        steps::update_join(&folder.hosts()?)
     ))
 }
 

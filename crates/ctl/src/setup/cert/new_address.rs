@@ -94,7 +94,7 @@ fn describe_steps(
         "Give the machine the address {address}. Then change the settings, and restart it:\n{}\n{}\n     \
          ssh root@{address} systemctl restart pintle",
         steps::for_each(&hosts, &edit_command(earlier, &host)),
-        steps::send(&folder.path, std::slice::from_ref(&host), KEY_FILES)
+        steps::send(folder, std::slice::from_ref(&host), KEY_FILES)?
     );
     // The context reaches a sole member only at its new address.
     let [first, second] = if hosts.len() > 1 { [update, restart] } else { [restart, update] };

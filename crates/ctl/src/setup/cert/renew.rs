@@ -40,7 +40,7 @@ fn run(context: &mut Context) -> Result<(), Error> {
     // The keys go too, since a host may not have those of a rotation yet.
     let (note, files) = match folder.register.has_prolonged_authority {
         true => (
-            "\nThe authorities have a later end than at first, so give it its ca.crt too.",
+            "\nThe authorities were extended, so each one also needs its new ca.crt.",
             format!("{AUTHORITY_FILES} {KEY_FILES}"),
         ),
         false => ("", KEY_FILES.to_owned()),
@@ -49,7 +49,7 @@ fn run(context: &mut Context) -> Result<(), Error> {
         "Renewed {} certificates for a year. Give each application its new client.crt.{note}\n\
          The members take theirs without a restart:\n{}",
         renewed.len(),
-        steps::send(&folder.path, &folder.hosts()?, &files)
+        steps::send(&folder, &folder.hosts()?, &files)?
     ))
 }
 

@@ -10,7 +10,7 @@ use pintle_proto::etcdserverpb::AuthUserListRequest;
 use super::open;
 use crate::commands::Command;
 use crate::setup::authority::read_certificate;
-use crate::setup::files::create_parent;
+use crate::setup::files::{create_parent, directories};
 use crate::setup::folder::{
     BACKUP_KEY, CLIENT_CA, CertificateFile, Folder, REVOCATION_LIST, host_user,
 };
@@ -39,6 +39,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         folder.authority(CLIENT_CA)?;
     }
     let dir = folder.path.join(holder.dir());
+    let mut state = format!("The keys of {} work until you have taken these steps.", holder.name);
     if dir.exists() || !folder.register.is_revoked(&holder) {
         match holder.kind {
             Kind::Host => {
@@ -49,6 +50,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
             Kind::Client | Kind::Gateway => {}
         }
         withdraw(&mut folder, &holder, &dir)?;
+    } else if let Some(result) = try_revoked_keys(&folder, &holder).await? {
+        state = result;
     }
     if folder.register.is_complete {
         folder.write_revocation_lists()?;
@@ -57,10 +60,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         own_contexts::follow_hosts(context, &folder, &hosts)?;
     }
     let steps = describe_steps(&folder, &holder, &own_contexts::pintle(context, &folder)?)?;
-    context.write_line(format_args!(
-        "The keys of {} work until you have taken these steps.",
-        holder.name
-    ))?;
+    context.write_line(state)?;
     steps
         .iter()
         .zip(1..)
@@ -85,14 +85,47 @@ fn find(folder: &Folder, name: &str) -> Result<Holder, Error> {
     Ok(holder.clone())
 }
 
-/// The list cuts a host off. Of two members, the other one could not even remove it then.
-async fn check_quorum_remains(folder: &Folder, name: &str) -> Result<(), Error> {
-    let remedy = match folder.hosts()?.iter().filter(|host| host.name != name).count() {
-        0 => format!("to replace its keys, run `pintle cert rotate {}`", folder.word()),
-        1 if cluster::members(folder).await?.iter().any(|member| member.name == name) => {
-            format!("first add a host, or run `pintle member remove {name}`")
+/// Returns a sentence about the hosts that refuse the keys in the directory `revoked`, if any are
+/// left there.
+async fn try_revoked_keys(folder: &Folder, holder: &Holder) -> Result<Option<String>, Error> {
+    let (revoked, name) = (folder.path.join("revoked"), &holder.name);
+    let mut dirs = directories(&revoked)?;
+    dirs.retain(|dir| dir.rsplit_once('-').is_some_and(|(own, _)| own == name));
+    let files = dirs.iter().flat_map(|dir| CertificateFile::all_of(holder, &revoked.join(dir)));
+    let has_key = |file: &CertificateFile| file.path.with_extension("key").exists();
+    let files: Vec<_> = files.filter(|file| !file.is_for_server() && has_key(file)).collect();
+    let mut open = Vec::new();
+    for host in folder.hosts()? {
+        for file in &files {
+            if !cluster::refuses(&file.path, &host.client_url()).await? {
+                open.push(host.name);
+                break;
+            }
         }
-        _ => return Ok(()),
+    }
+    Ok((!files.is_empty()).then(|| match open.is_empty() {
+        true => format!("Every host refuses the keys of {name}. These were the steps."),
+        false => format!("These hosts accept {name}, or do not answer: {}.", open.join(", ")),
+    }))
+}
+
+/// The list cuts a host off. Without a quorum, the others could not even remove it then.
+async fn check_quorum_remains(folder: &Folder, name: &str) -> Result<(), Error> {
+    let (hosts, mut running) = (folder.hosts()?, Vec::new());
+    for host in &hosts {
+        if cluster::offer(&host.client_url()).await.is_ok() {
+            running.push(host.name.as_str());
+        }
+    }
+    let others = hosts.iter().filter(|host| host.name != name).count();
+    let is_needed =
+        others == 1 || (running.contains(&name) && running.len() <= hosts.len() / 2 + 1);
+    let remedy = if others == 0 {
+        format!("to replace its keys, run `pintle cert rotate {}`", folder.word())
+    } else if is_needed && cluster::members(folder).await?.iter().any(|it| it.name == name) {
+        format!("first start or add another host, or run `pintle member remove {name}`")
+    } else {
+        return Ok(());
     };
     Err(Error::failed(format!("the cluster would stop without {name}: {remedy}")))
 }
@@ -111,14 +144,7 @@ async fn hand_over(context: &mut Context, folder: &Folder, name: &str) -> Result
             false => format!("{name} stays until another administrator works, but {}", error.text),
         })
     })?;
-    let mut files = own_contexts::settings(&folder.client_dir(&successor), &[])?;
-    files.remove("endpoints");
-    own_contexts::update(context, folder, |settings| {
-        (own_contexts::client_of(settings, folder)? == name).then(|| {
-            settings.extend(files.clone());
-            format!("has the certificate of {successor}")
-        })
-    })
+    own_contexts::change_client(context, folder, &successor, |client| client == name)
 }
 
 /// Records the revocation, and moves the directory away, so that nothing renews it.
@@ -134,6 +160,7 @@ fn withdraw(folder: &mut Folder, holder: &Holder, dir: &Path) -> Result<(), Erro
         // The last step sends the list, so it must be taken again.
         folder.register.rotation = Some(Rotation::HostKeys);
     }
+    folder.note_change()?;
     folder.save()?;
     if !dir.exists() {
         return Ok(());
@@ -147,7 +174,8 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
     let (hosts, dir, name, mut all) = (folder.hosts()?, folder.word(), &holder.name, Vec::new());
     if holder.kind == Kind::Host {
         let mut step = format!(
-            "Take the host out of the cluster, unless that is done:\n     {pintle} member remove {name}"
+            "Take the host out of the cluster, unless that is done. Do not go on while it is a member:\n     \
+             {pintle} member remove {name}"
         );
         if folder.register.is_complete {
             step += &format!("\n     {pintle} user delete {}", host_user(name));
@@ -156,8 +184,9 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
     }
     all.push(match folder.register.is_complete {
         true => format!(
-            "Give each host the new list. Its member needs no restart:\n{}",
-            steps::send(&folder.path, &hosts, REVOCATION_LIST)
+            "Give each host the new list. Its member needs no restart:\n{}\n   \
+             Then repeat `pintle cert revoke`, which tries the revoked key at each host.",
+            steps::send(folder, &hosts, REVOCATION_LIST)?
         ),
         false => format!(
             "This folder does not know all certificates that the hosts accept, so only a rotation\n   \
@@ -165,7 +194,10 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
         ),
     });
     match holder.kind {
-        Kind::Host => all.extend(backup_key_steps(folder, pintle)?),
+        Kind::Host => {
+            all.push(steps::update_join(&hosts));
+            all.extend(backup_key_steps(folder, pintle)?);
+        }
         Kind::Admin => all.push(format!(
             "If {name} has had more than its own three files, such as this folder or a login on the\n   \
              hosts, see \"Replace the authorities\" in docs/operate/certificates.md."
@@ -175,13 +207,15 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
         )),
         Kind::Gateway => all.push(format!(
             "If {name} needs a new key, run `pintle cert client {dir} {name} --gateway`, and\n   \
-             change its password with `pintle user passwd {name}`."
+             change its password with `{pintle} user passwd {name}`."
         )),
     }
     if holder.kind != Kind::Host && name != "root" {
-        all.push(format!("If {name} is gone for good, run `pintle user delete {name}`."));
+        all.push(format!(
+            "The user {name} keeps its roles. To end them, run `{pintle} user delete {name}`."
+        ));
     }
-    all.push(format!("Update your copy of {dir}. An older one would undo this."));
+    all.push(format!("Update your copy of {dir}. The hosts now refuse an older one."));
     Ok(all)
 }
 
@@ -190,7 +224,9 @@ fn backup_key_steps(folder: &Folder, pintle: &str) -> Result<[String; 2], Error>
     let add = format!("ssh root@$host \"$ADD_KEYS\" <{}/{BACKUP_KEY}", folder.word());
     let warning = match hosts.len() {
         3.. => "",
-        _ => "\n   With fewer than three members that pauses the cluster, so add a host first.",
+        _ => {
+            "\n   With fewer than three members that pauses the cluster, so you may add a host before."
+        }
     };
     Ok([
         format!(

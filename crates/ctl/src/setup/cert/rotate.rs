@@ -57,10 +57,12 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let (mut folder, _) = open(context, "rotate DIR")?;
     let (step, next) = (folder.register.rotation, folder.path.join(NEXT));
     if step.is_none() && !next.exists() {
-        folder.hosts()?;
+        check_names_are_free(&folder)?;
         folder.merge_backup_keys(Vec::new())?;
         create_whole(&next, create_authorities)?;
         add_trust(&folder)?;
+        context
+            .write_line("This begins a new rotation. The old keys work until its third step.")?;
         return print_step(context, &folder, None);
     }
     if let Some((unfinished, problems)) = find_unfinished(context, &folder).await? {
@@ -73,6 +75,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         Some(Rotation::HostKeys) => Some(withdraw_authorities(&mut folder).await?),
         Some(Rotation::Withdrawal) => return finish(context, &mut folder),
     };
+    folder.note_change()?;
     folder.save()?;
     if next.exists() {
         std::fs::remove_dir_all(&next).map_err(at(&next))?;
@@ -81,6 +84,21 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         check_members(&folder).await?;
     }
     print_step(context, &folder, folder.register.rotation)
+}
+
+/// Fails if a member would refuse the names in the new certificates.
+fn check_names_are_free(folder: &Folder) -> Result<(), Error> {
+    for host in folder.hosts()? {
+        let path = folder.host_dir(&host.name).join(CONFIG);
+        if read(&path)?.lines().any(|line| line.trim_start().starts_with("allowed-cn")) {
+            return Err(Error::failed(format!(
+                "{} has allowed-cn, which could lock the new certificates out. To replace your own \
+                 authority, see docs/install/own-authority.md",
+                path.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn new_authority_path(folder: &Folder, name: &str) -> PathBuf {
@@ -173,7 +191,8 @@ async fn find_unfinished(
 async fn find_ignored_lists(folder: &Folder) -> Result<Vec<String>, Error> {
     let mut problems = Vec::new();
     for host in folder.hosts()?.iter().filter(|_| !folder.register.is_complete) {
-        if !cluster::refuses(folder, &folder.path.join(PROBE), &host.client_url()).await? {
+        let probe = folder.path.join(PROBE).join("client.crt");
+        if !cluster::refuses(&probe, &host.client_url()).await? {
             problems.push(format!(
                 "{} ignores /etc/etcd/{REVOCATION_LIST}. If its config file names that list, \
                  upgrade pintle there, and restart it",
@@ -264,11 +283,11 @@ fn finish(context: &mut Context, folder: &mut Folder) -> Result<(), Error> {
 
 fn print_step(context: &mut Context, folder: &Folder, step: Option<Rotation>) -> Result<(), Error> {
     let (hosts, dir) = (folder.hosts()?, folder.word());
-    let send = |files: &[&str]| steps::send(&folder.path, &hosts, &files.join(" "));
+    let send = |files: &[&str]| steps::send(folder, &hosts, &files.join(" "));
     let text = match step {
         None => format!(
             "1 of 4. Let the hosts trust the new authorities too:\n{}",
-            send(&[AUTHORITY_FILES])
+            send(&[AUTHORITY_FILES])?
         ),
         Some(Rotation::ClientKeys) => {
             let clients = folder.holders()?.into_iter().filter(|it| it.kind != Kind::Host);
@@ -283,11 +302,11 @@ fn print_step(context: &mut Context, folder: &Folder, step: Option<Rotation>) ->
         }
         Some(Rotation::HostKeys) => format!(
             "3 of 4. Give the hosts their new keys:\n{}",
-            send(&[AUTHORITY_FILES, KEY_FILES])
+            send(&[AUTHORITY_FILES, KEY_FILES])?
         ),
         Some(Rotation::Withdrawal) => format!(
             "4 of 4. Withdraw the old authorities. Older connections end, and clients reconnect:\n{}{}",
-            send(&[AUTHORITY_FILES, KEY_FILES, REVOCATION_LIST]),
+            send(&[AUTHORITY_FILES, KEY_FILES, REVOCATION_LIST])?,
             if folder.register.is_complete { String::new() } else { use_list(context, folder)? }
         ),
     };

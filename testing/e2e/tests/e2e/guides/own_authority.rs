@@ -11,6 +11,7 @@ const AUTHORITY: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve
 const CHECKS: &str = "app=prod/clients/app/client peer=prod/hosts/a/pki/peer
     openssl verify -x509_strict -CAfile own-ca.crt $app.crt prod/hosts/a/pki/server.crt
     pintle cert list prod
+    if pintle cert rotate prod; then exit 1; fi
     pintle grant app /app/
     pintle --cert $app.crt --key $app.key put /app/a 1
     ask() { curl -f --cacert own-ca.crt --cert $1.crt --key $1.key https://10.0.0.2:2380/members; }

@@ -29,7 +29,11 @@ fn first_day(admin: &Host) {
 }
 
 /// The certificates from before and after a renewal end, and the application gets a new one.
-const LEAKED_KEY: &str = "hold leaked/client 10.0.0.2:2379; take_steps
+const LEAKED_KEY: &str = "hold leaked/client 10.0.0.2:2379
+    pintle cert revoke prod shop >output; grep 'or do not answer: a, b, c' output; take_steps
+    pintle cert revoke prod shop >output; grep 'Every host refuses' output
+    cp -r first outdated; pintle cert revoke outdated app >output
+    printed <output >steps; refuses 'is outdated' bash steps
     assert_withdrawn leaked/client prod/revoked/shop-*/client; assert_cut
     pintle cert client prod shop; opens prod/clients/shop/client 10.0.0.2:2379";
 
@@ -44,6 +48,7 @@ const RETIRED_HOST: &str = "hold first/hosts/c/pki/join 10.0.0.1:2379
     sed -n '/^3[.]/,$p' output >later; sed -i '/^3[.]/,$d' output; take_steps
     assert_withdrawn {first/hosts/c,prod/revoked/c-*}/pki/{join,peer,server}; assert_cut
     mv later output; take_steps; whole 3
+    grep '^join:.*10.0.0.4' /etc/etcd/etcd.conf.yml | grep -v 10.0.0.3
     diff <(tail -n +2 /etc/etcd/pki/backup.key) first/hosts/c/pki/backup.key";
 
 const NEW_AUTHORITIES: &str = "cp -r prod second; hold second/clients/oncall/client 10.0.0.4:2379
@@ -95,8 +100,9 @@ fn every_key_is_taken_back_while_a_client_writes() {
     let etcd = pintle_testkit::etcd_binary("etcd");
     event(":", &format!("ETCD='{}'\n{AFTER_A_SWAP}", etcd.display()));
     run(admin, RESTORE);
-    // The next test runs it.
+    // The next test runs these.
     guide.block("fetch");
+    guide.block("backup-key");
     guide.assert_complete();
 }
 
@@ -142,5 +148,8 @@ fn a_folder_of_the_first_layout_a_lost_one_and_an_expired_one_have_a_way_on() {
     admin.run(Guide::read_page("operate/certificates.md").block("fetch"));
     run(admin, AFTER_THE_LOSS);
     run(admin, EXPIRED_AUTHORITIES);
+    admin.run(Guide::read_page("operate/certificates.md").block("backup-key"));
+    admin.run("cmp prod/authority/backup.key /etc/etcd/pki/backup.key");
     restart_members(admin);
+    run(admin, "systemctl stop pintle; refuses 'would stop without c' pintle cert revoke prod c");
 }
