@@ -2,16 +2,17 @@
 //!
 //! The guarantee: a client that fills its prefix gets errors for that prefix alone. All other keys
 //! stay writable, no alarm is raised, and it can always delete. New keys take a prefix beyond its
-//! limit by at most the writes that are in flight.
+//! limit by at most the writes that are in flight. `spare` has the guarantee for its history.
 //!
 //! Writes are refused before they are proposed, so the log has only ordinary entries.
 //!
-//! Files in reading order: `rules`, `cost`, `ledger`, this one, `last_space`, `survey`.
+//! Files in reading order: `rules`, `cost`, `ledger`, this one, `spare`, `store_check`, `survey`.
 
 mod cost;
-mod last_space;
 mod ledger;
 mod rules;
+mod spare;
+mod store_check;
 mod survey;
 
 use std::collections::HashMap;
@@ -29,7 +30,7 @@ use tokio::time::Instant;
 use crate::auth::Authorizer;
 use crate::rpc::Caller;
 use crate::status::{Code, Status};
-use cost::Cost;
+use cost::{AccountId, Cost};
 use ledger::Ledger;
 pub use rules::{QuotaLimits, QuotaRuleError, QuotaRules};
 
@@ -49,6 +50,8 @@ pub struct Quotas {
     /// One measurement with exceptions runs at a time, and one survey, because they may take long.
     measurement_turn: Arc<tokio::sync::Mutex<()>>,
     survey_turn: Arc<tokio::sync::Mutex<()>>,
+    /// The last result of [`Quotas::unused_bytes`], and the time when its measurement began.
+    last_unused_bytes: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
 }
 
 /// The space of a write in flight. If it is dropped, the write may still be applied, so the space
@@ -62,16 +65,18 @@ impl Reservation<'_> {
     /// Frees the space if the write has a known result.
     pub(crate) fn end(mut self, error: Option<&pintle_node::Error>) {
         if !matches!(error, Some(pintle_node::Error::Timeout | pintle_node::Error::LeaderLost)) {
-            self.costs.drain(..).for_each(|it| self.quotas.ledger().release(&it.prefix, it.added));
+            self.costs
+                .drain(..)
+                .for_each(|it| self.quotas.ledger().release(&it.account_id(), it.added));
         }
     }
 }
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        for Cost { prefix, added, .. } in &self.costs {
-            *self.quotas.ledger().abandoned.entry(Bytes::copy_from_slice(prefix)).or_default() +=
-                *added;
+        for cost in &self.costs {
+            let id = cost.account_id().detached();
+            *self.quotas.ledger().abandoned.entry(id).or_default() += cost.added;
         }
     }
 }
@@ -87,6 +92,7 @@ impl Quotas {
             ledger: Arc::default(),
             measurement_turn: Arc::default(),
             survey_turn: Arc::default(),
+            last_unused_bytes: Arc::default(),
         }
     }
 
@@ -111,7 +117,7 @@ impl Quotas {
                 abandoned = std::mem::take(&mut self.ledger().abandoned);
             }
             if !abandoned.is_empty() && self.node.membership().sync_new_entry().await.is_ok() {
-                abandoned.drain().for_each(|(prefix, added)| self.ledger().release(&prefix, added));
+                abandoned.drain().for_each(|(id, added)| self.ledger().release(&id, added));
             }
         }
     }
@@ -119,7 +125,9 @@ impl Quotas {
     /// Replaces the rules.
     pub fn set_rules(&self, rules: QuotaRules) {
         tracing::info!(digest = rules.digest(), "read the quotas of prefixes");
+        let rules_bytes = rules.size_bytes();
         let mut ledger = self.ledger();
+        ledger.rules_bytes = rules_bytes;
         (ledger.rules, ledger.is_outdated) = (Arc::new(rules), false);
         ledger.accounts.values_mut().for_each(|it| (it.measured, it.recent) = (None, None));
     }
@@ -147,8 +155,9 @@ impl Quotas {
             }
         }
         let reservation = Reservation { quotas: self, costs };
-        if !reservation.costs.is_empty()
-            && let Some(reason) = Box::pin(self.find_lack_of_space(&reservation.costs)).await?
+        if !self.has_ample_space(&reservation.costs)
+            && let Some(reason) =
+                Box::pin(self.find_lack_of_space(request, &reservation.costs)).await?
         {
             reservation.end(None);
             return Err(refuse(reason).await);
@@ -191,11 +200,11 @@ impl Quotas {
         of_new_value: impl Fn(&PutRequest) -> Usage,
     ) -> Vec<Cost> {
         let ledger = self.ledger();
-        cost::of_request(request, &ledger.rules, |put, prefix| {
+        cost::of_request(request, &ledger.rules, |put, id| {
             if !put.ignore_value {
                 return of_new_value(put);
             }
-            let in_flight = ledger.accounts.get(prefix).map(|it| it.in_flight);
+            let in_flight = ledger.accounts.get(id).map(|it| it.in_flight);
             cost::of_kept_value(self.usage_of_key(put), in_flight.unwrap_or_default())
         })
     }
@@ -212,7 +221,8 @@ impl Quotas {
         if self.reserve_if_far(&costs) {
             return Ok(costs);
         }
-        if costs.iter().any(|cost| cost.limits.is_enforced) {
+        let growth = self.node.reads().with_store(Reader::growth);
+        if costs.iter().any(|cost| cost.limits.is_enforced && !self.ledger().is_far(cost, growth)) {
             // This member may not have applied the last writes and deletions yet.
             self.node.read_barrier().await?;
             let costs = exact_costs();
@@ -239,23 +249,22 @@ impl Quotas {
         costs: &[Cost],
     ) -> Result<(), pintle_node::Error> {
         let asked_at = Instant::now();
-        for Cost { prefix, .. } in costs {
+        for id in costs.iter().map(Cost::account_id) {
             let is_recent =
-                || self.ledger().account(prefix).recent.is_some_and(|(_, end)| asked_at < end);
+                || self.ledger().account(&id).recent.is_some_and(|(_, end)| asked_at < end);
             if is_recent() {
                 continue;
             }
             let store = self.node.reads().with_store(Reader::clone);
-            if !rules.has_exceptions(prefix) {
-                update_account(&self.ledger, rules, &store, prefix, false);
+            if !rules.has_exceptions(&id.prefix, id.is_enforced) {
+                update_account(&self.ledger, rules, &store, &id, false);
                 continue;
             }
             let turn = Arc::clone(&self.measurement_turn).lock_owned().await;
             if !is_recent() {
-                let (ledger, rules, prefix) =
-                    (Arc::clone(&self.ledger), Arc::clone(rules), prefix.clone());
+                let (ledger, rules) = (Arc::clone(&self.ledger), Arc::clone(rules));
                 let update = move || {
-                    update_account(&ledger, &rules, &store, &prefix, true);
+                    update_account(&ledger, &rules, &store, &id, true);
                     drop(turn);
                 };
                 self.node.run_blocking(update).await?;
@@ -274,22 +283,22 @@ fn update_account(
     ledger: &Mutex<Ledger>,
     rules: &Arc<QuotaRules>,
     store: &Reader,
-    prefix: &Bytes,
+    id: &AccountId,
     has_exceptions: bool,
 ) {
     let (begun, growth) = (Instant::now(), store.growth());
     let exceptions = match has_exceptions {
-        true => ledger::find_prefixes(store, rules, prefix).split_off(1),
+        true => ledger::find_prefixes(store, rules, &id.prefix, id.is_enforced).split_off(1),
         false => Vec::new(),
     };
-    let used = ledger::measure(store, prefix, &exceptions);
+    let used = ledger::measure(store, &id.prefix, &exceptions);
     let valid_until = match exceptions.len() {
         ..=FEW_EXCEPTIONS => begun,
         count => Instant::now() + VALIDITY_PER_EXCEPTION.mul_f64(count as f64),
     };
     let mut ledger = lock(ledger);
     if Arc::ptr_eq(rules, &ledger.rules) {
-        let account = ledger.account(prefix);
+        let account = ledger.account(id);
         account.measured = Some((used, growth));
         account.recent = has_exceptions.then_some((used, valid_until));
     }

@@ -85,7 +85,7 @@ pub use pintle_state::{AuthInfo, Image, Member, MemberId, Rejected, RequiredPerm
 pub use raft_loop::{Tap, no_op_request};
 pub use reads::{RangeRead, Reads};
 pub use running::Running;
-pub use status::Status;
+pub use status::{Status, StoreSpace};
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;

@@ -14,6 +14,17 @@ use crate::rejoin::PeerStatus;
 use crate::supervisor::DiskState;
 use crate::{Error, PeerReport, SERVER_VERSION};
 
+/// The use of the store's quota.
+#[derive(Debug, Clone, Copy)]
+pub struct StoreSpace {
+    /// The whole quota.
+    pub quota_bytes: u64,
+    /// The part of it that the db file does not use.
+    pub free_bytes: u64,
+    /// The size of the applied changes that are not in the db file yet.
+    pub uncommitted_bytes: u64,
+}
+
 /// The handle for the status of this member: leader, alarms and sizes.
 #[derive(Clone, Copy)]
 pub struct Status<'a> {
@@ -90,13 +101,14 @@ impl<'a> Status<'a> {
         }
     }
 
-    /// Returns the part of the quota that is left after the pending commits, and the whole quota.
-    pub fn free_quota_bytes(self) -> Option<(u64, u64)> {
+    /// Returns the use of `--quota-backend-bytes`; `None` if there is no such limit.
+    pub fn store_space(self) -> Option<StoreSpace> {
         let views = self.driver.views();
-        let quota = views.quota().limit()?;
-        // Their pages may be only half full.
-        let pending = 2 * views.backend.uncommitted_bytes() as u64;
-        Some((quota.saturating_sub(views.used_bytes() + pending), quota))
+        let quota_bytes = views.quota().limit()?;
+        // Read first, so that a commit in between counts twice instead of not at all.
+        let uncommitted_bytes = views.backend.uncommitted_bytes() as u64;
+        let free_bytes = quota_bytes.saturating_sub(views.used_bytes());
+        Some(StoreSpace { quota_bytes, free_bytes, uncommitted_bytes })
     }
 
     /// Returns whether this member knows a leader.

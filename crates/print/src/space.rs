@@ -103,6 +103,8 @@ impl Printable for QuotasResponse {
 
     fn json(&self, hex: bool) -> String {
         let limit = |limit: i64| if limit < 0 { "null".to_owned() } else { limit.to_string() };
+        let space =
+            |bytes: u64| if self.store_bytes == 0 { "null".to_owned() } else { bytes.to_string() };
         let quotas = self.quotas.iter().map(|quota| {
             usage_object(&quota.used.clone().unwrap_or_default(), hex)
                 .raw("max_keys", &limit(quota.max_keys))
@@ -119,6 +121,8 @@ impl Printable for QuotasResponse {
             .bool("outdated", self.outdated)
             .raw("quotas", &json::array(quotas))
             .number("omitted", self.omitted)
+            .raw("store_bytes", &space(self.store_bytes))
+            .raw("spare_bytes", &space(self.spare_bytes))
             .line()
     }
 

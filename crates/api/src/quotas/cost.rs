@@ -12,6 +12,20 @@ use super::rules::{QuotaLimits, QuotaRules};
 /// updating it first.
 const UPDATE_MARGIN_DIVISOR: u64 = 10;
 
+/// A prefix under one rule. It has two accounts if `/a/` is on trial and `/*/` is enforced.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct AccountId {
+    pub(super) prefix: Bytes,
+    pub(super) is_enforced: bool,
+}
+
+impl AccountId {
+    /// Returns a copy to be stored. A slice of a key would keep its whole request in memory.
+    pub(super) fn detached(&self) -> Self {
+        Self { prefix: Bytes::copy_from_slice(&self.prefix), ..*self }
+    }
+}
+
 /// The cost of a request for one prefix.
 #[derive(Debug)]
 pub(super) struct Cost {
@@ -24,6 +38,11 @@ pub(super) struct Cost {
 pub(super) fn estimate(put: &PutRequest) -> Usage {
     let bytes = (put.key.len() + put.value.len()) as u64;
     Usage { keys: 1, bytes, history_bytes: bytes + Usage::VERSION_BYTES }
+}
+
+/// Returns the size of the keys and values of puts with these costs, which [`estimate`] has twice.
+pub(super) fn written_bytes(costs: Usage) -> u64 {
+    costs.bytes.max(costs.history_bytes.saturating_sub(costs.keys * Usage::VERSION_BYTES))
 }
 
 /// Returns the cost of a put, given the usage of its key.
@@ -45,26 +64,30 @@ fn precedes_compaction(put: &PutRequest) -> bool {
 }
 
 /// Returns the costs of a request for the prefixes that have limits. `of_put` gets a put and its
-/// prefix.
+/// account.
 pub(super) fn of_request(
     request: &InternalRaftRequest,
     rules: &QuotaRules,
-    of_put: impl Fn(&PutRequest, &[u8]) -> Usage,
+    of_put: impl Fn(&PutRequest, &AccountId) -> Usage,
 ) -> Vec<Cost> {
     let cost = |put: &PutRequest| {
-        let (len, limits) = rules
-            .find(&put.key)
-            .filter(|(_, it)| !it.is_unlimited() && !precedes_compaction(put))?;
-        Some(Cost { prefix: put.key.slice(..len), limits, added: of_put(put, &put.key[..len]) })
+        let limited = rules
+            .find_all(&put.key)
+            .filter(|(_, it)| !it.is_unlimited() && !precedes_compaction(put));
+        let costs = limited.map(|(len, limits)| {
+            let id = AccountId { prefix: put.key.slice(..len), is_enforced: limits.is_enforced };
+            Cost { added: of_put(put, &id), prefix: id.prefix, limits }
+        });
+        costs.collect()
     };
     match &request.txn {
         Some(txn) => of_txn(txn, &cost),
-        None => Vec::from_iter(request.put.as_ref().and_then(cost)),
+        None => request.put.as_ref().map(cost).unwrap_or_default(),
     }
 }
 
 /// Each prefix gets the cost of the branch that is dearer for it.
-fn of_txn(txn: &TxnRequest, cost: &impl Fn(&PutRequest) -> Option<Cost>) -> Vec<Cost> {
+fn of_txn(txn: &TxnRequest, cost: &impl Fn(&PutRequest) -> Vec<Cost>) -> Vec<Cost> {
     let [mut success, failure] = [&txn.success, &txn.failure].map(|ops| {
         let mut costs = Vec::new();
         for op in ops {
@@ -83,9 +106,9 @@ fn of_txn(txn: &TxnRequest, cost: &impl Fn(&PutRequest) -> Option<Cost>) -> Vec<
 }
 
 fn merge(mut costs: Vec<Cost>, combine: fn(Usage, Usage) -> Usage) -> Vec<Cost> {
-    costs.sort_by(|one, other| one.prefix.cmp(&other.prefix));
+    costs.sort_by_key(Cost::account_id);
     costs.dedup_by(|later, earlier| {
-        let is_same = later.prefix == earlier.prefix;
+        let is_same = later.account_id() == earlier.account_id();
         if is_same {
             earlier.added = combine(earlier.added, later.added);
         }
@@ -95,6 +118,10 @@ fn merge(mut costs: Vec<Cost>, combine: fn(Usage, Usage) -> Usage) -> Vec<Cost> 
 }
 
 impl Cost {
+    pub(super) fn account_id(&self) -> AccountId {
+        AccountId { prefix: self.prefix.clone(), is_enforced: self.limits.is_enforced }
+    }
+
     /// Describes the limit that this cost would exceed. A write that adds no key and no byte is
     /// limited only by the history. The text has no size, because the caller may only be a writer.
     pub(super) fn find_excess(&self, used: Usage) -> Option<String> {

@@ -17,7 +17,16 @@ pub struct QuotaLimits {
     pub is_enforced: bool,
 }
 
+/// The size that a rule without `bytes` reserves for each of its `keys`.
+const ASSUMED_KEY_BYTES: u64 = 1024;
+
 impl QuotaLimits {
+    /// Returns the size of the rule: the space that it reserves for keys, values and history.
+    pub(super) fn size_bytes(&self) -> u64 {
+        let of_keys = self.keys.unwrap_or(0).saturating_mul(ASSUMED_KEY_BYTES);
+        self.bytes.unwrap_or(of_keys).saturating_add(self.history_bytes.unwrap_or(0))
+    }
+
     pub(super) fn is_unlimited(&self) -> bool {
         self.keys.or(self.bytes).or(self.history_bytes).is_none()
     }
@@ -99,28 +108,17 @@ impl QuotaRules {
 
     /// Returns the length of the longest prefix of a key that has a rule, and that rule. Of two
     /// rules for the same prefix, the one whose `*` comes later counts.
-    pub(super) fn find(&self, key: &[u8]) -> Option<(usize, QuotaLimits)> {
-        self.find_where(key, |_| true)
-    }
-
-    /// Returns whether a prefix would have an enforced limit without the rules that are on trial.
-    pub(super) fn has_enforced_limit(&self, prefix: &[u8]) -> bool {
-        let found = self.find_where(prefix, |limits| limits.is_enforced);
-        found.is_some_and(|(_, limits)| !limits.is_unlimited())
-    }
-
-    fn find_where(
-        &self,
-        key: &[u8],
-        counts: fn(&QuotaLimits) -> bool,
-    ) -> Option<(usize, QuotaLimits)> {
+    ///
+    /// Here and below, `only_enforced` leaves out the rules on trial. Enforced rules are looked up
+    /// and measured that way, so a trial changes nothing for them.
+    pub(super) fn find(&self, key: &[u8], only_enforced: bool) -> Option<(usize, QuotaLimits)> {
         let (mut node, mut best) = (self, None);
         for at in 0.. {
             let by_name = node.after_name.as_ref().and_then(|rules| {
                 let end = end_of_name(key, at)?;
-                rules.find_where(&key[end..], counts).map(|(len, limits)| (end + len, limits))
+                rules.find(&key[end..], only_enforced).map(|(len, limits)| (end + len, limits))
             });
-            if let Some(found) = by_name.or(node.limits.filter(counts).map(|limits| (at, limits)))
+            if let Some(found) = by_name.or(node.rule(only_enforced).map(|limits| (at, limits)))
                 && best.is_none_or(|(len, _)| len <= found.0)
             {
                 best = Some(found);
@@ -132,8 +130,42 @@ impl QuotaRules {
         best
     }
 
+    fn rule(&self, only_enforced: bool) -> Option<QuotaLimits> {
+        self.limits.filter(|it| it.is_enforced || !only_enforced)
+    }
+
+    /// Returns the rules that a key counts for, as [`Self::find`] does: the enforced one, and a
+    /// more specific one on trial.
+    pub(super) fn find_all(
+        &self,
+        key: &[u8],
+    ) -> impl Iterator<Item = (usize, QuotaLimits)> + use<> {
+        let closest = self.find(key, false);
+        let trial = closest.filter(|(_, it)| !it.is_enforced);
+        trial.and_then(|_| self.find(key, true)).into_iter().chain(closest)
+    }
+
+    /// Returns the sum of the sizes of the enforced rules. It is `u64::MAX` if one with a size has
+    /// a `*`, because new matches can appear at any time.
+    pub(super) fn size_bytes(&self) -> u64 {
+        let sizes = self.patterns(true).into_iter().map(|pattern| {
+            let size = self.find(&pattern, true).map_or(0, |(_, it)| it.size_bytes());
+            if size > 0 && pattern.contains(&b'*') { u64::MAX } else { size }
+        });
+        sizes.fold(0, u64::saturating_add)
+    }
+
+    fn patterns(&self, only_enforced: bool) -> Vec<Bytes> {
+        self.prefixes(b"", only_enforced, &mut |path| vec![[path, b"*/"].concat().into()])
+    }
+
     /// Returns the prefixes that have a rule and begin with `within`, in their order.
-    pub(super) fn prefixes(&self, within: &[u8], directories: &mut Directories<'_>) -> Vec<Bytes> {
+    pub(super) fn prefixes(
+        &self,
+        within: &[u8],
+        only_enforced: bool,
+        directories: &mut Directories<'_>,
+    ) -> Vec<Bytes> {
         let (mut found, mut pending) = (Vec::new(), vec![(self, Vec::new())]);
         while let Some((node, path)) = pending.pop() {
             let wanted = within.get(path.len());
@@ -146,7 +178,7 @@ impl QuotaRules {
                 };
                 pending.extend(matches.into_iter().map(|path| (&**rules, path.into())));
             }
-            if wanted.is_none() && node.limits.is_some() {
+            if wanted.is_none() && node.rule(only_enforced).is_some() {
                 found.push(Bytes::from(path));
             }
         }
@@ -156,15 +188,16 @@ impl QuotaRules {
     }
 
     /// Returns whether keys with this prefix, which has a rule, can have a more specific one.
-    pub(super) fn has_exceptions(&self, prefix: &[u8]) -> bool {
-        self.prefixes(prefix, &mut |path| vec![[path, b"/"].concat().into()]).len() > 1
+    pub(super) fn has_exceptions(&self, prefix: &[u8], only_enforced: bool) -> bool {
+        self.prefixes(prefix, only_enforced, &mut |path| vec![[path, b"/"].concat().into()]).len()
+            > 1
     }
 
     /// Returns a hash that does not depend on the order of the rules, or on how sizes are written.
     pub(super) fn digest(&self) -> String {
         let mut hash = Sha256::new();
-        for pattern in self.prefixes(b"", &mut |path| vec![[path, b"*/"].concat().into()]) {
-            let Some((_, it)) = self.find(&pattern) else { continue };
+        for pattern in self.patterns(false) {
+            let Some((_, it)) = self.find(&pattern, false) else { continue };
             hash.update(&pattern);
             for limit in [it.keys, it.bytes, it.history_bytes, Some(it.is_enforced.into())] {
                 hash.update(limit.unwrap_or(u64::MAX).to_be_bytes());
@@ -212,12 +245,14 @@ mod tests {
             ("/r/left/", "/r/left/", 1),
             ("/s/pods/a", "/s/pods/", 5),
         ] {
-            let (len, limits) = rules.find(key.as_bytes()).unwrap();
+            let (len, limits) = rules.find(key.as_bytes(), false).unwrap();
             assert_eq!((&key[..len], limits.keys), (prefix, Some(rule)));
         }
-        let within = rules.prefixes(b"/r/le", &mut |_| vec!["/r/left/".into()]);
+        let within = rules.prefixes(b"/r/le", false, &mut |_| vec!["/r/left/".into()]);
         assert_eq!(within, ["/r/le", "/r/leases/", "/r/left/", "/r/left/big/"]);
-        assert!(rules.has_exceptions(b"/r/pods/") && !rules.has_exceptions(b"/s/pods/"));
+        assert!(
+            rules.has_exceptions(b"/r/pods/", false) && !rules.has_exceptions(b"/s/pods/", false)
+        );
     }
 
     #[test]

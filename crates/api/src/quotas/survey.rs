@@ -11,7 +11,9 @@ use pintle_proto::pintlepb::{PrefixQuota, QuotasResponse};
 use prometheus::{GaugeVec, IntCounterVec, IntGauge, Opts, Registry};
 use tokio::time::Instant;
 
-use super::ledger::{find_prefixes, measure, quoted};
+use super::cost::AccountId;
+use super::ledger::{measure_each, quoted};
+use super::spare::spare_bytes;
 use super::{QuotaRules, Quotas, usage_message};
 use crate::metrics::{register_counters, register_metric};
 
@@ -42,8 +44,18 @@ const COUNTERS: [(&str, &str); 2] = [
 ];
 
 impl Quotas {
+    /// Returns the survey with the store's spare space.
+    pub(crate) async fn status(&self) -> Result<QuotasResponse, pintle_node::Error> {
+        let (mut survey, unused_bytes) = (self.survey().await?, self.unused_bytes().await?);
+        if let Some(store) = self.node.status().store_space() {
+            survey.store_bytes = store.quota_bytes;
+            survey.spare_bytes = spare_bytes(store, unused_bytes);
+        }
+        Ok(survey)
+    }
+
     /// Returns all prefixes with a rule, the fullest first.
-    pub(crate) async fn survey(&self) -> Result<QuotasResponse, pintle_node::Error> {
+    async fn survey(&self) -> Result<QuotasResponse, pintle_node::Error> {
         let turn = Arc::clone(&self.survey_turn).lock_owned().await;
         let rules = Arc::clone(&self.ledger().rules);
         let store = self.node.reads().with_store(Reader::clone);
@@ -51,10 +63,9 @@ impl Quotas {
             self.node.run_blocking(move || (rules.digest(), measure_all(&store, &rules), turn));
         let (digest, mut quotas, _) = measured.await?;
         for quota in &mut quotas {
-            let ledger = self.ledger();
-            if let Some(account) =
-                quota.used.as_ref().and_then(|it| ledger.accounts.get(&it.prefix))
-            {
+            let prefix = quota.used.clone().unwrap_or_default().prefix;
+            let id = AccountId { prefix, is_enforced: quota.enforced };
+            if let Some(account) = self.ledger().accounts.get(&id) {
                 (quota.refused, quota.tolerated) = (account.refused, account.tolerated);
             }
         }
@@ -79,31 +90,27 @@ impl Quotas {
     fn drop_idle_accounts(&self, report: &Report) {
         let accounts = &mut self.ledger().accounts;
         if accounts.len() > KEPT_ACCOUNTS {
-            accounts.retain(|prefix, it| {
+            accounts.retain(|id, it| {
                 let has_counts = it.refused + it.tolerated > 0;
                 it.in_flight != Usage::default()
                     || it.recent.is_some_and(|(_, end)| end.elapsed() < KEPT_TIME)
-                    || (has_counts && report.warnings.contains_key(&label(prefix)))
+                    || (has_counts && report.warnings.contains_key(&label(&id.prefix)))
             });
         }
     }
 }
 
 fn measure_all(store: &Reader, rules: &QuotaRules) -> Vec<PrefixQuota> {
-    let prefixes = find_prefixes(store, rules, b"");
     let signed = |limit: Option<u64>| limit.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
-    let quotas = prefixes.iter().enumerate().filter_map(|(at, prefix)| {
-        let ((_, limits), used) =
-            (rules.find(prefix)?, measure(store, prefix, &prefixes[at + 1..]));
-        Some(PrefixQuota {
-            used: Some(usage_message((prefix.clone(), used))),
-            max_keys: signed(limits.keys),
-            max_bytes: signed(limits.bytes),
-            max_history_bytes: signed(limits.history_bytes),
-            percent: limits.percent(used),
-            enforced: limits.is_enforced,
-            ..PrefixQuota::default()
-        })
+    let prefixes = measure_each(store, rules, true).chain(measure_each(store, rules, false));
+    let quotas = prefixes.map(|(prefix, limits, used)| PrefixQuota {
+        used: Some(usage_message((prefix, used))),
+        max_keys: signed(limits.keys),
+        max_bytes: signed(limits.bytes),
+        max_history_bytes: signed(limits.history_bytes),
+        percent: limits.percent(used),
+        enforced: limits.is_enforced,
+        ..PrefixQuota::default()
     });
     let mut quotas: Vec<_> = quotas.collect();
     quotas.sort_by_key(|it| Reverse((it.percent, it.used.as_ref().map(|used| used.bytes))));
@@ -147,13 +154,16 @@ impl Report {
         let mut previous = std::mem::take(&mut self.warnings);
         for quota in survey.quotas.iter().take(REPORTED_PREFIXES) {
             let prefix = quota.used.as_ref().map(|used| label(&used.prefix)).unwrap_or_default();
-            // Labels of very long prefixes can be equal.
+            // Labels of very long prefixes can be equal, and a prefix can have a trial as its
+            // second rule. The gauges show the fuller one.
             if self.warnings.contains_key(&prefix) {
+                self.set_counters(&prefix, quota);
                 continue;
             }
+            self.set_gauges(&prefix, quota);
             let kinds = [
                 (quota.percent >= WARNING_PERCENT, "a prefix has nearly used up its quota"),
-                (self.set_metrics(&prefix, quota), "writes exceed the quota of a prefix"),
+                (self.set_counters(&prefix, quota), "writes exceed the quota of a prefix"),
             ];
             let mut times = previous.remove(&prefix).unwrap_or_default();
             for ((applies, text), last) in kinds.into_iter().zip(&mut times) {
@@ -177,8 +187,7 @@ impl Report {
         }
     }
 
-    /// Returns whether writes have exceeded the quota since the last call.
-    fn set_metrics(&self, prefix: &str, quota: &PrefixQuota) -> bool {
+    fn set_gauges(&self, prefix: &str, quota: &PrefixQuota) {
         let used = quota.used.clone().unwrap_or_default();
         let values = [
             used.bytes as f64,
@@ -195,6 +204,10 @@ impl Report {
                 false => _ = gauge.remove_label_values(&[prefix]),
             }
         }
+    }
+
+    /// Returns whether writes have exceeded the quota since the last call.
+    fn set_counters(&self, prefix: &str, quota: &PrefixQuota) -> bool {
         let mut has_grown = false;
         for (counter, count) in self.counters.iter().zip([quota.refused, quota.tolerated]) {
             let counter = counter.with_label_values(&[prefix]);

@@ -116,7 +116,7 @@ pub(super) async fn quotas(
     let nothing = pintle_proto::etcdserverpb::TxnRequest::default();
     let user = services.authorizer.permit(&caller, RequiredPermission::Txn(&nothing)).await?;
     let mut reply = match services.quotas.get() {
-        Some(quotas) => quotas.survey().await?,
+        Some(quotas) => quotas.status().await?,
         None => QuotasResponse::default(),
     };
     if let Some(user) = user {

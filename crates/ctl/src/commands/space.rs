@@ -74,6 +74,14 @@ async fn status(context: &mut Context) -> Result<(), Error> {
     let (limit, serializable) = (context.flags().uint("rows"), is_serializable(context)?);
     let reply = ask(context, &QuotasRequest { limit, serializable }).await?;
     context.print(&reply).await?;
+    let is_table = matches!(context.flags().text("write-out"), "simple" | "table");
+    if is_table && reply.store_bytes > 0 {
+        let [spare, store] =
+            [reply.spare_bytes, reply.store_bytes].map(pintle_goformat::human_bytes);
+        context.write_error_line(format_args!(
+            "The store has {spare} of {store} spare, for history beyond the rules."
+        ))?;
+    }
     if reply.outdated {
         context.write_error_line(
             "The member cannot use its quota file, and keeps the earlier rules. See its log.",

@@ -237,6 +237,12 @@ pub struct QuotasResponse {
     /// The number of further prefixes beyond the limit.
     #[prost(uint64, tag = "5")]
     pub omitted: u64,
+    /// The value of --quota-backend-bytes; 0 if there is no such limit.
+    #[prost(uint64, tag = "6")]
+    pub store_bytes: u64,
+    /// The part of it that is neither used nor reserved by a rule.
+    #[prost(uint64, tag = "7")]
+    pub spare_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PrefixQuota {

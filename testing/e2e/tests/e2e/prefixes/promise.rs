@@ -79,6 +79,35 @@ fn no_writer_under_random_rules_stops_the_others() {
 }
 
 #[test]
+fn a_program_can_fill_its_rule_after_another_has_taken_the_spare_space() {
+    for seed in 0..std::env::var("PINTLE_SEEDS").map_or(4, |text| text.parse().unwrap()) {
+        let (mut random, dir) = (Random::new(seed), TempDir::new("rules"));
+        let (size, pattern) = (500_000 + random.index(2_500_000), ["/b/", "/*/"][random.index(2)]);
+        let rules =
+            format!("- {{ prefix: /a/, bytes: 200kB }}\n- {{ prefix: {pattern}, bytes: {size} }}");
+        let flags = [QUOTA, "--unsafe-no-fsync", &quota_flag(&dir, &rules)];
+        let cluster = Cluster::start("spare", &[&Server::pintle()], &flags).unwrap();
+        let put = |key: &str, bytes: usize| {
+            let (key, value) = (key.to_owned().into(), vec![0; bytes - key.len()].into());
+            cluster.call(0, &PutRequest { key, value, ..Default::default() })
+        };
+        let [noisy, quiet] = [(); 2].map(|()| 10_000 + random.index(70_000));
+        let rewrite =
+            || (0..).find_map(|count| Some((count, put("/a/key", noisy).err()?))).unwrap();
+        let (count, refusal) = rewrite();
+        assert!(refusal.message.contains("no spare space"), "seed {seed}: {refusal:?}");
+        assert!(count * noisy > 1_000_000, "seed {seed}: {count} writes of {noisy} bytes");
+        for number in 0..size / quiet {
+            let reply = put(&format!("/b/{number}"), quiet);
+            assert!(reply.is_ok(), "seed {seed}, write {number}: {reply:?}\n{rules}");
+            if random.chance(1, 20) {
+                rewrite();
+            }
+        }
+    }
+}
+
+#[test]
 fn many_small_prefixes_do_not_fill_the_store_together() {
     let dir = TempDir::new("rules");
     let flags = [QUOTA, "--unsafe-no-fsync", &quota_flag(&dir, "- { prefix: /*/, bytes: 100kB }")];

@@ -37,9 +37,10 @@ fn a_full_prefix_refuses_only_its_own_new_keys() {
     assert_fails(run(&member, "txn", "\nput b/2 v\nput a/3 v\n\n\n"), full);
     assert_fails(run(&member, "put second v", ""), "quota of prefix \"\"");
     assert_eq!(
-        ok(&member, "quota status --rows=2"),
+        ok(&member, "quota status --rows=3"),
         "USED  SIZE  HISTORY    KEYS           REFUSED  PREFIX\n\
          200%  14 B      0 B  2 of 1  not enforced (1)  soft/\n\
+         100%  14 B      0 B  2 of 2                 0  soft/\n\
          100%   8 B     68 B  2 of 2                 2  a/\n"
     );
     wait_for(&member, "pintle_prefix_refused_total{prefix=\"a/\"} 2");
@@ -54,6 +55,37 @@ fn a_full_prefix_refuses_only_its_own_new_keys() {
         "SIZE  HISTORY  KEYS  PREFIX\n 8 B    203 B     2  a/\n21 B      0 B     3  free/\n\
          53 B    203 B     9  (total)\n"
     );
+}
+
+#[test]
+fn the_keys_of_a_trial_count_towards_the_enforced_rule_around_it() {
+    for (trial, keys) in [("a/", "1"), ("a/b/", "1"), ("a/*/", "unlimited")] {
+        let trial = format!("- {{ prefix: {trial}, keys: {keys}, enforce: false }}");
+        let (member, _dir) = start(&format!("- {{ prefix: '*/', keys: 3 }}\n{trial}"), &[]);
+        ok(&member, "put a/1 v");
+        assert_eq!(run(&member, "txn", "\nput a/b/1 v\nput a/b/2 v\n\n\n").code, 0);
+        for put in ["put a/b/3 v", "put a/2 v"] {
+            assert_fails(run(&member, put, ""), "\"a/\" exceeded: it may have 3 keys");
+        }
+        wait_for(&member, "pintle_prefix_refused_total{prefix=\"a/\"} 2");
+    }
+}
+
+#[test]
+fn the_status_shows_the_space_that_no_rule_has_reserved() {
+    for (rule, spare) in [
+        ("prefix: a/, bytes: 1MB, history-bytes: 2MB", 24),
+        ("prefix: a/, keys: 1000", 28),
+        ("prefix: a/, bytes: 1MB, enforce: false", 30),
+        ("prefix: a/, bytes: 1GB", 14),
+        ("prefix: '*/', bytes: 1MB", 14),
+    ] {
+        let (member, _dir) = start(&format!("- {{ {rule} }}"), &["--quota-backend-bytes=32000000"]);
+        let note = run(&member, "quota status", "").stderr;
+        assert!(note.contains(&format!("{spare} MB of 32 MB spare")), "{rule}: {note}");
+        let json = ok(&member, "quota status -w json");
+        assert!(json.contains(&format!("\"spare_bytes\":{}", spare - 1)), "{json}");
+    }
 }
 
 #[test]
