@@ -1,7 +1,12 @@
 //! The audit log: one JSON line for each call, with user, client address, keys and outcome. Off
 //! unless an [`Audit`] is set. Lines go into a bounded queue, so calls never wait for the writer.
+//!
+//! The guarantee: a line has a `revision` only if its call, or the expiry of its lease, has created
+//! that revision. So the logs of all members together have at most one line for a change of a key.
 
+mod effects;
 mod running_call;
+mod targets;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -19,11 +24,13 @@ use serde_json::{Value, json};
 
 use crate::status::{Code, Status};
 
+use effects::Effects;
+pub(crate) use effects::SharedEffects;
 pub(crate) use running_call::{AuditSlot, AuditedUser, RunningCall};
 
 /// Maximum number of lines in the queue. More are lost; the next line contains their number.
 const MAX_QUEUED_LINES: usize = 4096;
-/// Maximum number of keys in a line.
+/// Maximum number of keys in a line, and of operations.
 const MAX_KEYS: usize = 32;
 /// Longer keys are truncated.
 const MAX_KEY_BYTES: usize = 256;
@@ -62,6 +69,7 @@ pub(crate) struct AuditedCall<'a> {
     pub(crate) request: Option<&'a Bytes>,
     /// `None` if the client gave up.
     pub(crate) outcome: Option<&'a Result<(), Status>>,
+    pub(crate) effects: Option<&'a Effects>,
     /// Time since 1970.
     pub(crate) started: Duration,
     pub(crate) took: Duration,
@@ -74,13 +82,33 @@ impl Audit {
         (Self { filter, lines, lost: AtomicU64::new(0) }, receiver)
     }
 
+    /// Logs the expiry of a lease, as a revocation without a client. `now` is the time since 1970.
+    pub(crate) fn record_expiry(&self, lease: i64, keys: &[Bytes], revision: i64, now: Duration) {
+        self.record(&AuditedCall {
+            service: pintle_proto::rpc::LEASE_REVOKE.service,
+            method: pintle_proto::rpc::LEASE_REVOKE.name,
+            remote: None,
+            user: None,
+            request: None,
+            outcome: Some(&Ok(())),
+            effects: Some(&Effects::of_expiry(lease, keys, revision)),
+            started: now,
+            took: Duration::ZERO,
+        });
+    }
+
+    pub(crate) fn includes_method(&self, service: &str, method: &str) -> bool {
+        self.filter.includes_method(service, method)
+    }
+
     pub(crate) fn record(&self, call: &AuditedCall<'_>) {
         if !self.filter.includes_method(call.service, call.method) {
             return;
         }
-        let keys = call
+        let mut keys = call
             .request
             .map_or_else(Vec::new, |request| keys_of_call(call.service, call.method, request));
+        keys.extend(call.effects.iter().flat_map(|it| &it.lease_keys).map(KeyRange::single));
         if !self.filter.includes_keys(&keys) {
             return;
         }
@@ -148,7 +176,7 @@ impl KeyRange {
 }
 
 /// Returns a key as text, escaped if it is not UTF-8.
-fn printable(key: &Bytes) -> String {
+fn printable(key: &[u8]) -> String {
     let is_short = key.len() <= MAX_KEY_BYTES;
     let start = &key[..key.len().min(MAX_KEY_BYTES)];
     match std::str::from_utf8(start) {
@@ -253,6 +281,14 @@ fn format_line(call: &AuditedCall<'_>, keys: &[KeyRange], lost: u64) -> AuditLin
         "keys": keys.iter().take(MAX_KEYS).map(KeyRange::to_json).collect::<Vec<_>>(),
         "outcome": code.name(),
     });
+    if let Some(effects) = call.effects {
+        effects.add_fields(&mut line);
+    }
+    if let Some(request) = call.request {
+        for (name, value) in targets::of_call(call.service, call.method, request) {
+            line[name] = value;
+        }
+    }
     if let Some(user) = call.user {
         line["user"] = json!(user);
     }
@@ -281,6 +317,7 @@ mod tests {
             user: None,
             request: Some(request),
             outcome: Some(&Ok(())),
+            effects: None,
             started: Duration::from_millis(5),
             took: Duration::from_micros(7),
         }

@@ -67,9 +67,9 @@ impl Call {
     {
         let pipeline = H::as_ref(&host);
         let _timer = pipeline.durations.as_ref().map(|durations| durations.start(self.row));
-        let (caller, span) = trace::begin(self, pipeline, caller);
+        let (mut caller, span) = trace::begin(self, pipeline, caller);
         let user = authenticate(pipeline, &caller).await;
-        let audit = audit::begin(self, pipeline, &caller, user, Some(&request));
+        let audit = audit::begin(self, pipeline, &mut caller, user, Some(&request));
         let stats = request_stats::begin(self, pipeline, &caller, &request);
         let outcome = match pipeline.authorizer.authorize(&caller, self.service, self.method).await
         {
@@ -96,10 +96,10 @@ impl Call {
     {
         let pipeline = H::as_ref(&host);
         let _timer = pipeline.durations.as_ref().map(|durations| durations.start(self.row));
-        let (caller, span) = trace::begin(self, pipeline, caller);
+        let (mut caller, span) = trace::begin(self, pipeline, caller);
         // These steps are boxed, so that a stream does not keep their memory.
         let user = Box::pin(authenticate(pipeline, &caller)).await;
-        let audit = audit::begin(self, pipeline, &caller, user, None);
+        let audit = audit::begin(self, pipeline, &mut caller, user, None);
         let (client, name) = (pipeline.authorizer.client_of(&caller), (self.service, self.method));
         let (requests, replies) = record_stream(&pipeline.load, client, name, requests, replies);
         let authorized = pipeline.authorizer.authorize(&caller, self.service, self.method);

@@ -36,7 +36,7 @@ pub(crate) fn encode(header: ResponseHeader, reply: &Reply) -> Bytes {
             LeaseGrantResponse { header: Some(header), id: id.0, ttl: *ttl, error: String::new() }
                 .encode_to_vec()
         }
-        Reply::LeaseRevoke => LeaseRevokeResponse { header: Some(header) }.encode_to_vec(),
+        Reply::LeaseRevoke(_) => LeaseRevokeResponse { header: Some(header) }.encode_to_vec(),
         Reply::Alarm(alarms) => {
             AlarmResponse { header: Some(header), alarms: alarms.clone() }.encode_to_vec()
         }

@@ -15,6 +15,7 @@ use pintle_proto::etcdserverpb::RangeRequest;
 use pintle_proto::opentelemetry::KeyValue;
 use prometheus::Registry;
 
+use crate::audit::SharedEffects;
 use crate::budget::{Account, RequestTurn, SMALL_BYTES};
 use crate::metrics::{RpcFamilies, RpcMetrics};
 use crate::status::Status;
@@ -46,6 +47,8 @@ pub struct Caller {
     pub(crate) trace: Option<Box<TraceContext>>,
     /// The current span, if the call is traced.
     pub(crate) span: Option<Arc<Span>>,
+    /// The effects of the call so far, if it gets a line in the audit log.
+    pub(crate) audit: Option<SharedEffects>,
 }
 
 impl Caller {

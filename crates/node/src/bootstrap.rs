@@ -557,9 +557,8 @@ impl Bootstrapper<'_> {
             corrected_members,
         } = log;
         let bootstrap_peers = self.bootstrap_peers(&state);
-        let now = self.environment.clock.now();
-        let (metrics, unix) = (Arc::default(), self.environment.clock.unix());
-        let commit = raft.status().hard_state.commit.0;
+        let (now, unix) = (self.environment.clock.now(), self.environment.clock.unix());
+        let (metrics, commit) = (Arc::default(), raft.status().hard_state.commit.0);
         let context = Arc::new(Context {
             environment: self.environment.clone(),
             start_time: StartTime { monotonic: now, unix },
@@ -587,6 +586,7 @@ impl Bootstrapper<'_> {
             founding: FoundingRecord::read(Arc::clone(&self.environment.disk), &self.member_dir),
             removals: Removals::read(&*self.environment.disk, &self.member_dir, commit),
             raft_thread: OnceLock::new(),
+            expiry_observer: OnceLock::new(),
         });
         let random = Random::new(member_id ^ self.environment.clock.unix().as_nanos() as u64);
         let snapshots = Snapshots {

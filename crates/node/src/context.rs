@@ -60,7 +60,11 @@ pub(crate) struct Context {
     pub(crate) founding: FoundingRecord,
     /// The thread `raft`, once it runs.
     pub(crate) raft_thread: OnceLock<Thread>,
+    pub(crate) expiry_observer: OnceLock<ExpiryObserver>,
 }
+
+/// A function that gets the id of an expired lease, its keys, and the revision after the expiry.
+type ExpiryObserver = Box<dyn Fn(i64, &[bytes::Bytes], i64) + Send + Sync>;
 
 /// Limits of requests and of changes of the members.
 #[derive(Debug, Clone, Copy)]

@@ -47,6 +47,16 @@ impl<'a> Leases<'a> {
         self.context.request_ids.next_lease()
     }
 
+    /// Sets the function that is called when a lease has expired under this member as the leader.
+    /// It gets the lease's id, the deleted keys and the store's revision after their deletion. It
+    /// runs in the raft loop, so it must not wait. It cannot be replaced.
+    pub fn observe_expiry(
+        self,
+        observer: impl Fn(i64, &[bytes::Bytes], i64) + Send + Sync + 'static,
+    ) {
+        let _ = self.context.expiry_observer.set(Box::new(observer));
+    }
+
     /// Renews a lease, through the leader. Returns the renewed TTL in seconds, or `None` if the
     /// lease does not exist.
     pub async fn renew(self, id: i64) -> Result<Option<i64>, Error> {

@@ -31,8 +31,8 @@ pub enum Reply {
         /// [`min_lease_ttl`](crate::min_lease_ttl).
         ttl: i64,
     },
-    /// The lease was revoked and its keys were deleted.
-    LeaseRevoke,
+    /// The lease was revoked and these keys were deleted.
+    LeaseRevoke(Vec<Bytes>),
     /// The remaining TTLs were recorded.
     LeaseCheckpoint,
     /// The alarms that were requested, activated or deactivated.

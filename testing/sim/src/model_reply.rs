@@ -33,7 +33,7 @@ impl From<Reply> for ModelReply {
             Reply::Txn(txn) => Self::Op(OpReply::Txn(txn).into()),
             Reply::Compaction => Self::Compaction,
             Reply::LeaseGrant { id, ttl } => Self::LeaseGrant { id: id.0, ttl },
-            Reply::LeaseRevoke => Self::LeaseRevoke,
+            Reply::LeaseRevoke(_) => Self::LeaseRevoke,
             Reply::LeaseCheckpoint => Self::LeaseCheckpoint,
             Reply::Alarm(alarms) => Self::Alarm(alarms),
             Reply::V2(result) => Self::V2(v2_answer(&result)),

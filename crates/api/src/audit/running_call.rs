@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pintle_node::Node;
 use tokio::time::Instant;
 
-use super::{Audit, AuditedCall};
+use super::{Audit, AuditedCall, SharedEffects};
 use crate::status::Status;
 
 /// The audit log of a member, once it is set.
@@ -29,7 +29,7 @@ pub(crate) struct RunningCall<'a> {
     audit: &'a Audit,
     /// The source of the wall clock time.
     node: &'a Node,
-    service: &'static str,
+    pub(crate) service: &'static str,
     method: &'static str,
     remote: Option<SocketAddr>,
     user: AuditedUser,
@@ -37,6 +37,7 @@ pub(crate) struct RunningCall<'a> {
     request: Option<Bytes>,
     /// `None` if the client gave up.
     outcome: Option<Result<(), Status>>,
+    pub(crate) effects: SharedEffects,
     begun: Instant,
 }
 
@@ -50,8 +51,8 @@ impl<'a> RunningCall<'a> {
         user: AuditedUser,
         request: Option<Bytes>,
     ) -> Self {
-        let begun = Instant::now();
-        Self { audit, node, service, method, remote, user, request, outcome: None, begun }
+        let (effects, begun) = (SharedEffects::default(), Instant::now());
+        Self { audit, node, service, method, remote, user, request, outcome: None, effects, begun }
     }
 
     /// Writes the line of a call that has an outcome.
@@ -70,6 +71,7 @@ impl Drop for RunningCall<'_> {
             user: self.user.0.get().map(|name| &**name),
             request: self.request.as_ref(),
             outcome: self.outcome.as_ref(),
+            effects: Some(&self.effects.lock()),
             started: self.node.wall_clock().saturating_sub(took),
             took,
         });

@@ -9,21 +9,21 @@ use crate::audit::{AuditedUser, RunningCall};
 use crate::rpc::Caller;
 use crate::status::Status;
 
-/// Begins a call of the rpc table; `None` without an audit log.
+/// Begins a call of the rpc table; `None` if it is not logged.
 pub(super) fn begin<'a>(
     call: &Call,
     pipeline: &'a Pipeline,
-    caller: &Caller,
+    caller: &mut Caller,
     user: Option<Arc<str>>,
     request: Option<&Bytes>,
 ) -> Option<RunningCall<'a>> {
-    let audit = pipeline.audit.get()?;
+    let audit = pipeline.audit.get().filter(|it| it.includes_method(call.service, call.method))?;
     let audited_user = AuditedUser::default();
     if let Some(name) = user {
         audited_user.set(name);
     }
     let (service, method, remote) = (call.service, call.method, caller.remote);
-    Some(RunningCall::new(
+    let running = RunningCall::new(
         audit,
         &pipeline.node,
         service,
@@ -31,7 +31,9 @@ pub(super) fn begin<'a>(
         remote,
         audited_user,
         request.cloned(),
-    ))
+    );
+    caller.audit = Some(running.effects.clone());
+    Some(running)
 }
 
 /// Writes the line of a call that has an outcome.

@@ -42,6 +42,9 @@ pub(super) async fn member_add(
     let urls = peer_urls(&request.peer_urls).ok_or(error::MEMBER_BAD_URLS)?;
     services.authorizer.require_admin(&caller).await?;
     let (member, members) = services.node.membership().add(&urls, request.is_learner).await?;
+    if let Some(effects) = &caller.audit {
+        effects.lock().added_member = Some(member.id);
+    }
     let header = header(&services);
     Ok(encode(&MemberAddResponse { header, member: Some(member), members }))
 }

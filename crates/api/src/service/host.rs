@@ -93,6 +93,13 @@ impl Services {
     /// Sets the audit log for all calls from now on. It cannot be replaced.
     pub fn audit(&self, audit: Audit) {
         let _ = self.pipeline.audit.set(audit);
+        // The node keeps the observer, which must not keep the node in turn.
+        let (slot, clock) = (Arc::downgrade(&self.pipeline.audit), pintle_env::RealClock::new());
+        self.node.leases().observe_expiry(move |lease, keys, revision| {
+            if let Some(audit) = slot.upgrade().as_deref().and_then(OnceLock::get) {
+                audit.record_expiry(lease, keys, revision, pintle_env::Clock::unix(&clock));
+            }
+        });
     }
 
     /// Turns on the quotas of prefixes, and returns them. They have no rules at first.

@@ -168,39 +168,36 @@ fn stream_response(range_response: &[u8]) -> Bytes {
 pub(super) async fn put(
     services: Arc<Services>,
     caller: Caller,
-    request: Bytes,
+    encoded: Bytes,
 ) -> Result<UnaryReply, Status> {
-    let request_bytes = request.len();
-    let request: PutRequest = decode(request)?;
+    let request: PutRequest = decode(encoded.clone())?;
     services.node.maintenance().check_quota(pintle_state::put_cost(&request)).await?;
     checks::put(&request)?;
     let caller = caller.with_child_span("put", || vec![trace::text("key", &request.key)]);
     let proposal = InternalRaftRequest { put: Some(request), ..Default::default() };
-    write(&services, &caller, proposal, request_bytes, RangeSize::default()).await
+    write(&services, &caller, proposal, encoded, RangeSize::default()).await
 }
 
 pub(super) async fn delete_range(
     services: Arc<Services>,
     caller: Caller,
-    request: Bytes,
+    encoded: Bytes,
 ) -> Result<UnaryReply, Status> {
-    let request_bytes = request.len();
-    let request: DeleteRangeRequest = decode(request)?;
+    let request: DeleteRangeRequest = decode(encoded.clone())?;
     checks::delete_range(&request)?;
     let caller =
         caller.with_child_span("delete_range", || trace::delete_range_attributes(&request));
     let size = services.node.reads().size_of_delete(&request);
     let proposal = InternalRaftRequest { delete_range: Some(request), ..Default::default() };
-    write(&services, &caller, proposal, request_bytes, size).await
+    write(&services, &caller, proposal, encoded, size).await
 }
 
 pub(super) async fn txn(
     services: Arc<Services>,
     caller: Caller,
-    request: Bytes,
+    encoded: Bytes,
 ) -> Result<UnaryReply, Status> {
-    let request_bytes = request.len();
-    let request: TxnRequest = decode(request)?;
+    let request: TxnRequest = decode(encoded.clone())?;
     services.node.maintenance().check_quota(pintle_state::txn_cost(&request)).await?;
     checks::txn(&request, services.limits.txn_ops)?;
     let caller = caller.with_child_span("txn", || trace::txn_attributes(&request));
@@ -208,7 +205,7 @@ pub(super) async fn txn(
     let size = reads.size_of_txn(&request);
     if !pintle_state::is_read_only(&request) {
         let proposal = InternalRaftRequest { txn: Some(request), ..Default::default() };
-        return write(&services, &caller, proposal, request_bytes, size).await;
+        return write(&services, &caller, proposal, encoded, size).await;
     }
     let mut share = ReplyShare::new(&services, &caller, size);
     loop {
@@ -220,6 +217,7 @@ pub(super) async fn txn(
         let reply = Reply::Txn(reads.read_txn(&request, size, permit).await?);
         services.authorizer.check_auth_revision(permitted)?;
         if share.covers(&reply, None) {
+            audit(&caller, encoded, &reply);
             return share.encode(services.node.header(), reply, None);
         }
     }
@@ -250,14 +248,14 @@ async fn write(
     services: &Services,
     caller: &Caller,
     request: InternalRaftRequest,
-    request_bytes: usize,
+    encoded: Bytes,
     size: RangeSize,
 ) -> Result<UnaryReply, Status> {
     let reservation = match services.quotas.get() {
         Some(quotas) => Some(quotas.admit(&services.authorizer, caller, &request).await?),
         None => None,
     };
-    let bytes = request_bytes.saturating_add(rows_memory(size));
+    let bytes = encoded.len().saturating_add(rows_memory(size));
     let client = || services.authorizer.client_of(caller);
     let turn = WriteTurn::take(&services.node, caller.account.as_ref(), client, bytes).await?;
     let outcome = services.authorizer.propose(caller, request).await;
@@ -266,12 +264,20 @@ async fn write(
     }
     let (reply, revision) = outcome?;
     turn.applied();
+    audit(caller, encoded, &reply);
     let mut share = ReplyShare::new(services, caller, RangeSize::default());
     if !share.covers(&reply, None) {
         share.wait().await;
     }
     let header = ResponseHeader { revision, ..services.node.header() };
     share.encode(header, reply, None)
+}
+
+/// Records the executed operations for the audit log.
+fn audit(caller: &Caller, request: Bytes, reply: &Reply) {
+    if let Some(effects) = &caller.audit {
+        effects.lock().add_kv_reply(request, reply);
+    }
 }
 
 /// Proposes a request whose reply has no rows. It does not wait for the writes of clients.
@@ -281,5 +287,8 @@ pub(super) async fn propose(
     request: InternalRaftRequest,
 ) -> Result<Bytes, Status> {
     let (reply, revision) = services.authorizer.propose(caller, request).await?;
+    if let Some(effects) = &caller.audit {
+        effects.lock().add_lease_reply(&reply, revision);
+    }
     Ok(reply::encode(ResponseHeader { revision, ..services.node.header() }, &reply))
 }

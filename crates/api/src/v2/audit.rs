@@ -46,7 +46,19 @@ pub(super) fn begin<'a>(api: &'a V2Api, request: &mut Request) -> Option<Running
 /// Writes the line of a request that has a response.
 pub(super) fn end(running: Option<RunningCall<'_>>, response: &Response<HttpBody>) {
     if let Some(running) = running {
+        if running.service == "v2.members" && response.status() == http::StatusCode::CREATED {
+            let member = json_body(response);
+            running.effects.lock().added_member =
+                member["id"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok());
+        }
         running.end(outcome(response));
+    }
+}
+
+fn json_body(response: &Response<HttpBody>) -> Value {
+    match response.body() {
+        HttpBody::Whole(body) => serde_json::from_slice(body).unwrap_or_default(),
+        HttpBody::Stream(_) => Value::Null,
     }
 }
 
@@ -60,10 +72,7 @@ fn outcome(response: &Response<HttpBody>) -> Result<(), Status> {
         500.. => Code::Unavailable,
         _ => Code::InvalidArgument,
     };
-    let json: Value = match response.body() {
-        HttpBody::Whole(body) => serde_json::from_slice(body).unwrap_or_default(),
-        HttpBody::Stream(_) => Value::Null,
-    };
+    let json = json_body(response);
     // The cause of an internal error is its text. Other causes can contain values of keys.
     let field = if json["errorCode"] == 300 { "cause" } else { "message" };
     let reason = json[field].as_str().or(status.canonical_reason());

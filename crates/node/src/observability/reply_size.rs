@@ -14,7 +14,7 @@ pub(crate) fn size_text(reply: &Reply) -> String {
         Reply::LeaseGrant { id, ttl } => int_field_size(id.0) + int_field_size(*ttl),
         Reply::Nothing | Reply::V2(_) => return String::new(),
         Reply::Compaction
-        | Reply::LeaseRevoke
+        | Reply::LeaseRevoke(_)
         | Reply::LeaseCheckpoint
         | Reply::Alarm(_)
         | Reply::Auth(_) => 0,

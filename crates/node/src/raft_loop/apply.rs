@@ -289,6 +289,7 @@ impl RaftLoop {
         if is_auth_change(&applied.effect) {
             lifecycle_log::auth_changed(request);
         }
+        self.report_expiry(request, &applied);
         self.handle_effect(applied.effect);
         if let Some(revoke) = &request.lease_revoke {
             self.context.lessor.lock().committed_revokes.remove(&pintle_state::LeaseId(revoke.id));

@@ -1,6 +1,6 @@
 //! The work of the raft loop for leases: confirmations of the leader, expiry and checkpoints.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use pintle_proto::Message as _;
@@ -8,7 +8,7 @@ use pintle_proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest, RequestHeader,
 };
 use pintle_raft::{Entry, EntryBody};
-use pintle_state::{EntryId, LeaseId};
+use pintle_state::{ApplyResult, EntryId, LeaseId, Reply};
 
 use super::read_index::round_context;
 use super::{RaftLoop, unrenewed_file};
@@ -35,6 +35,9 @@ pub(super) struct LeaseSchedule {
     next_cleanup: Option<Duration>,
     /// Log index and lease of the revokes of this leader that are not committed yet.
     proposed_revokes: VecDeque<(u64, LeaseId)>,
+    /// The ids of the requests that revoke expired leases and are not applied yet, if expiry has an
+    /// observer. In the log, they look like those of clients.
+    expiry_requests: BTreeSet<u64>,
 }
 
 impl LeaseSchedule {
@@ -46,6 +49,7 @@ impl LeaseSchedule {
             checkpoint_index: None,
             next_cleanup: Some(now),
             proposed_revokes: VecDeque::new(),
+            expiry_requests: BTreeSet::new(),
         }
     }
 
@@ -160,17 +164,31 @@ impl RaftLoop {
         let more = (expired.len() == LEASE_BATCH) | self.expire_v2_nodes();
         for id in expired {
             self.context.metrics.leases_expired.inc();
-            self.propose_as_leader(InternalRaftRequest {
+            let request_id = self.propose_as_leader(InternalRaftRequest {
                 lease_revoke: Some(LeaseRevokeRequest { id: id.0 }),
                 header: self.root_header(),
                 ..Default::default()
             });
+            if self.context.expiry_observer.get().is_some() {
+                self.leases.expiry_requests.extend(request_id);
+            }
         }
         let is_urgent = more && until == now;
         self.leases.next_check =
             now + if is_urgent { LEASE_BATCH_PAUSE } else { LEASE_CHECK_INTERVAL };
         let confirmed = self.context.lessor.lock().last_confirmation(now);
         self.leases.confirmed = confirmed.unwrap_or(self.leases.confirmed);
+    }
+
+    /// Calls the observer of expiry if an applied request has revoked a lease for that reason.
+    pub(super) fn report_expiry(&mut self, request: &InternalRaftRequest, applied: &ApplyResult) {
+        if let (Some(revoke), Some(header)) = (&request.lease_revoke, &request.header)
+            && self.leases.expiry_requests.remove(&header.id)
+            && let Ok(Reply::LeaseRevoke(keys)) = &applied.outcome
+            && let Some(observer) = self.context.expiry_observer.get()
+        {
+            observer(revoke.id, keys, applied.revision);
+        }
     }
 
     /// Proposes to clear all stored checkpoints, unless the feature gate `LeaseCheckpoint` is on.

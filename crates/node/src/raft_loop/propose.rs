@@ -163,11 +163,11 @@ impl RaftLoop {
 
     /// Proposes a request that depends on the knowledge of the leader. It is dropped if this member
     /// is not the leader, because forwarding it could revoke a renewed lease (etcd #15247).
-    pub(super) fn propose_as_leader(&mut self, request: InternalRaftRequest) {
+    /// Returns the id of the request if it was proposed.
+    pub(super) fn propose_as_leader(&mut self, request: InternalRaftRequest) -> Option<u64> {
         let status = self.parts.raft.status();
-        if status.soft_state.role == StateRole::Leader && status.transferee.is_none() {
-            self.propose_own(request);
-        }
+        let leads = status.soft_state.role == StateRole::Leader && status.transferee.is_none();
+        leads.then(|| self.propose_own(request))
     }
 
     /// Proposes a request of this member, for whose result nobody waits. Returns its id.

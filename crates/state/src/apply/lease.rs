@@ -30,14 +30,14 @@ impl State {
             return Ok(Rejected::LeaseNotFound.into());
         };
         let mut executor = self.executor(false);
-        for key in keys {
-            executor.delete(&KeyRange::Single(key));
+        for key in &keys {
+            executor.delete(&KeyRange::Single(key.clone()));
         }
         let finished = executor.finish();
         self.views.leases.write().remove(id);
         self.write([schema::lease_deleted(id)]);
         self.publish(finished);
-        Ok(RequestResult::new(Reply::LeaseRevoke, Effect::LeaseRevoked(id)))
+        Ok(RequestResult::new(Reply::LeaseRevoke(keys), Effect::LeaseRevoked(id)))
     }
 
     /// Records the remaining TTLs of leases. Unknown leases are skipped.

@@ -198,7 +198,8 @@ fn a_revoke_deletes_all_keys_at_one_revision() {
     machine.apply(&delete_request(delete("aa", "")));
     let before = machine.revision();
     let applied = machine.apply(&revoke_request(7));
-    assert_eq!((applied.outcome, applied.revision), (Ok(Reply::LeaseRevoke), before + 1));
+    assert!(matches!(&applied.outcome, Ok(Reply::LeaseRevoke(keys)) if keys == &["a", "b"]));
+    assert_eq!(applied.revision, before + 1);
     assert!(matches!(applied.effect, Effect::LeaseRevoked(LeaseId(7))));
     let events = machine.state.views().reader.history(before + 1, 1).expect("history");
     let deleted: Vec<_> =

@@ -106,7 +106,7 @@ fn as_gateway(outcome: &Outcome, current: i64) -> (u64, Value) {
             number(reply, "ID", id.0);
             number(reply, "TTL", *ttl);
         }),
-        Ok(Reply::Compaction | Reply::LeaseRevoke) => with_header(current, |_| {}),
+        Ok(Reply::Compaction | Reply::LeaseRevoke(_)) => with_header(current, |_| {}),
         Err(rejected) => return refusal(*rejected),
         other => panic!("not among the requests: {other:?}"),
     };

@@ -1,5 +1,7 @@
 //! The audit log has entries for the selected calls, and for no others.
 
+mod effects;
+
 use std::path::Path;
 
 use pintle_e2e::{Client, Member, Server, TempDir};
@@ -86,7 +88,7 @@ fn requests_of_the_v2_api_are_logged() {
         fields.retain(|name, _| !matches!(name.as_str(), "remote" | "unix_ms" | "took_us"));
     }
     let expected = [
-        json!({"method": "v2.users/PUT", "keys": [], "outcome": "OK"}),
+        json!({"method": "v2.users/PUT", "keys": [], "target_user": "root", "outcome": "OK"}),
         json!({"method": "v2.keys/PUT", "keys": ["/a/b"], "outcome": "OK", "user": "root"}),
         json!({
             "method": "v2.keys/DELETE", "keys": ["/a"], "outcome": "FailedPrecondition",

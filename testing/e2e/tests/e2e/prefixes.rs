@@ -11,14 +11,14 @@ use pintle_e2e::{CommandOutput, Member, Server, TempDir};
 use crate::timing::ETCDCTL_TIMEOUTS;
 
 /// Runs `ctl` with arguments that are separated by spaces.
-fn run(member: &Member, arguments: &str, input: &str) -> CommandOutput {
+pub(crate) fn run(member: &Member, arguments: &str, input: &str) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
     command.env_clear().args(["ctl", "--endpoints", &member.endpoint()]).args(ETCDCTL_TIMEOUTS);
     pintle_e2e::run(command.args(arguments.split(' ')), input, TempDir::new("ctl").path()).unwrap()
 }
 
 #[track_caller]
-fn ok(member: &Member, arguments: &str) -> String {
+pub(crate) fn ok(member: &Member, arguments: &str) -> String {
     let output = run(member, arguments, "");
     assert_eq!(output.code, 0, "{arguments}: {output:?}");
     output.stdout
