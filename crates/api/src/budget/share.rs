@@ -52,7 +52,7 @@ impl Account {
 }
 
 /// Bytes of the budget that a call holds or waits for, until this is dropped. Its owner must not
-/// wait for a slow client meanwhile.
+/// wait for a slow client meanwhile, except as `request_turn` describes.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,
