@@ -1,7 +1,6 @@
 //! Entry points for the program `pintle`, which reads and logs the options itself. They are no part
 //! of the stable API.
 
-use pintle_config::MemberConfig;
 use pintle_config::options::Settings;
 
 pub use crate::certificates::certificate_problems;
@@ -25,9 +24,4 @@ pub fn start(settings: Settings) -> Result<Member, Error> {
 /// It has nothing to hand over then.
 pub fn is_opening(member: &Member) -> bool {
     member.is_opening()
-}
-
-/// Returns whether a member with these settings may wait for others before it is ready.
-pub fn may_wait(settings: &Settings) -> bool {
-    MemberConfig::new(settings, None).is_ok_and(|config| config.healing.is_on())
 }

@@ -42,13 +42,13 @@ async fn supervise(logger: &Logger, settings: Settings) -> io::Result<ExitCode> 
 }
 
 async fn notify_and_wait(logger: &Logger, member: &Member, settings: &Settings) -> StopReason {
-    let (may_wait, greets) = (program::may_wait(settings), greeting::is_wanted(settings));
+    let greets = greeting::is_wanted(settings);
     if greets {
         logger.print_to_stderr(greeting::text(settings, member));
     }
     let ready = tokio::select! {
         ready = member.ready() => ready,
-        never = systemd::extend_start_timeout(), if may_wait => match never {},
+        never = systemd::extend_start_timeout() => match never {},
     };
     if ready.is_ok() {
         systemd::notify_ready();

@@ -9,6 +9,10 @@ use std::time::Duration;
 
 /// Environment variable with the address of systemd's notification socket.
 const VARIABLE: &str = "NOTIFY_SOCKET";
+/// A start makes progress if it transfers [`MIN_PROGRESS_BYTES`] in this time. The log lines and
+/// the questions of a member that waits are far less.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
 /// Notifies systemd if it has set [`VARIABLE`].
 pub(crate) fn notify_ready() {
@@ -21,13 +25,33 @@ pub(crate) fn notify_ready() {
     }
 }
 
-/// Keeps systemd from ending a start that takes long.
+/// Keeps systemd from ending a start that reads or writes much, as for a long snapshot.
+///
+/// Guarantee: a member that only waits gets no more time, because the host's boot and a package
+/// manager wait with it. The unit starts it again.
 pub(crate) async fn extend_start_timeout() -> Infallible {
+    // If this fails, the timeout of the unit applies.
+    while_busy(transferred_bytes, || drop(send(b"EXTEND_TIMEOUT_USEC=60000000"))).await
+}
+
+/// Calls `extend` after each interval in which a count of bytes has risen enough.
+async fn while_busy(mut count: impl FnMut() -> u64, mut extend: impl FnMut()) -> Infallible {
+    let mut before = count();
     loop {
-        // If this fails, the timeout of the unit applies.
-        let _ = send(b"EXTEND_TIMEOUT_USEC=30000000");
-        tokio::time::sleep(Duration::from_secs(10)).await;
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        let now = count();
+        if now >= before + MIN_PROGRESS_BYTES {
+            extend();
+        }
+        before = now;
     }
+}
+
+/// Returns the bytes that this process has read and written; 0 if the kernel does not count them.
+fn transferred_bytes() -> u64 {
+    let text = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
+    let counts = text.lines().filter_map(|line| line.split_once("char: "));
+    counts.filter_map(|(_, bytes)| bytes.parse::<u64>().ok()).sum()
 }
 
 /// Sends a message, unless the process is no service of the type `notify`.
@@ -43,4 +67,28 @@ fn send(message: &[u8]) -> io::Result<()> {
         path => SocketAddr::from_pathname(OsStr::from_bytes(path))?,
     };
     UnixDatagram::unbound()?.send_to_addr(message, &address).map(|_| ())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_start_that_makes_progress_gets_more_time() {
+        let (mut steps, mut total, mut extensions) = ([0, 5 << 20, 0, 2 << 20].into_iter(), 0, 0);
+        let count = || {
+            total += steps.next().unwrap_or(100_000);
+            total
+        };
+        let start = while_busy(count, || extensions += 1);
+        assert!(tokio::time::timeout(PROGRESS_INTERVAL * 100, start).await.is_err());
+        assert_eq!(extensions, 2);
+    }
+
+    #[test]
+    fn the_kernel_counts_what_is_written() {
+        let before = transferred_bytes();
+        std::fs::write("/dev/null", vec![0; MIN_PROGRESS_BYTES as usize]).unwrap();
+        assert!(transferred_bytes() >= before + MIN_PROGRESS_BYTES);
+    }
 }

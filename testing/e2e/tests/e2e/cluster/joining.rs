@@ -1,6 +1,5 @@
 //! Members that form or join a cluster by themselves, also with TLS and auth.
 
-use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
 use pintle_e2e::{Cluster, CommandOutput, Server};
@@ -149,14 +148,13 @@ fn a_learner_whose_disk_does_not_sync_is_not_promoted_in_an_idle_cluster() {
 }
 
 #[test]
-fn a_twin_is_refused_and_one_of_two_waits_with_more_time_from_systemd() {
+fn a_twin_is_refused_and_one_of_two_waits() {
     let mut cluster = start("twin", 2, &[]);
     let (dir, members) = (cluster.temp_dir().path().to_owned(), cluster.list_members().unwrap());
-    let systemd = UnixDatagram::bind(dir.join("notify")).unwrap();
     // The links of the cluster carry no traffic of other processes.
     let peer_url = |at| format!("http://{}", cluster.member(at).peer_address());
     let mut twin = Command::new(Server::pintle().path);
-    twin.env("NOTIFY_SOCKET", dir.join("notify")).arg("--data-dir").arg(dir.join("twin"));
+    twin.arg("--data-dir").arg(dir.join("twin"));
     twin.args(["--name=m0", "--auto-rejoin", "--join", &peer_url(1)]);
     twin.args(["--initial-advertise-peer-urls", &peer_url(0)]);
     for option in ["--listen-peer-urls", "--listen-client-urls", "--advertise-client-urls"] {
@@ -166,10 +164,6 @@ fn a_twin_is_refused_and_one_of_two_waits_with_more_time_from_systemd() {
     assert!(refused.code == 1 && refused.stderr.contains("another process"), "{refused:?}");
     assert_eq!(cluster.list_members().unwrap(), members);
 
-    let mut message = [0; 64];
-    systemd.set_read_timeout(Some(TIMEOUT)).unwrap();
-    systemd.recv(&mut message).unwrap();
-    assert!(message.starts_with(b"EXTEND_TIMEOUT_USEC="));
     cluster.restart_empty(0).unwrap();
     cluster.wait_for_reason(0, "m1 belongs to a cluster").unwrap();
 }
