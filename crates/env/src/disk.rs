@@ -120,6 +120,7 @@ pub trait File: Send + Sync + std::fmt::Debug {
         Ok(())
     }
     /// Preallocates space so that the file is at least `len` bytes long. New space reads as zeros.
+    /// A failure keeps none of the space. No other thread may extend the file meanwhile.
     fn allocate(&self, len: u64) -> io::Result<()>;
     /// Takes the exclusive lock of a WAL segment, which is released when the file closes. On Linux
     /// this is an open file description lock on the whole file. Fails with `WouldBlock` if another

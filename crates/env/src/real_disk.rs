@@ -201,7 +201,13 @@ impl File for RealFile {
                 Err(rustix::io::Errno::INTR) => {}
                 // The file system does not support preallocation.
                 Err(rustix::io::Errno::OPNOTSUPP) => return self.set_len(len),
-                other => return Ok(other?),
+                Err(error) => {
+                    // ext4 and XFS keep the part that did fit, which leaves nothing for any other
+                    // file. The first error is the one to report.
+                    let _ = self.set_len(end);
+                    return Err(error.into());
+                }
+                Ok(()) => return Ok(()),
             }
         }
     }

@@ -153,6 +153,10 @@ impl Bootstrapper<'_> {
         let mut built = self.build(state, log);
         built.raft_loop.load_lost_position(is_forced || !has_log)?;
         built.raft_loop.check_history_marker()?;
+        // A forced start follows a disaster, after which the old log may still be of use.
+        if !is_forced {
+            built.raft_loop.shorten_log_if_disk_full()?;
+        }
         Ok(built)
     }
 
@@ -601,6 +605,7 @@ impl Bootstrapper<'_> {
             last_index: snapshot_index,
             last_v2_request,
             next_v2_snapshot: now,
+            retry_at: now,
             is_writing: false,
             next_purge: now,
             removed_files: self.removed_files,

@@ -16,6 +16,7 @@ mod catch_up;
 mod db_commits;
 mod election;
 mod failover;
+mod full_disk;
 mod heartbeats;
 mod held_forwarded;
 mod history;

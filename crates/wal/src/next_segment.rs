@@ -1,4 +1,7 @@
 //! Creation of the next segment while the current one fills.
+//!
+//! Preallocated space is also a reserve for a full disk. A log that is opened on such a disk gives
+//! it up, so that the db file can be compacted, and reserves none until a cut finds room again.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,6 +20,9 @@ pub(crate) const ON_DEMAND_NAME: &str = "1.tmp";
 /// behind them.
 const CHUNK_BYTES: usize = 1 << 20;
 
+/// A disk counts as full if it has no room for this many segments: the tail and the next one.
+const RESERVED_SEGMENTS: u64 = 2;
+
 /// A segment without records.
 #[derive(Debug)]
 pub(crate) struct EmptySegment {
@@ -32,6 +38,7 @@ pub(crate) struct NextSegment {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     segment_bytes: u64,
+    reserves_space: bool,
     slot: Arc<Mutex<Slot>>,
 }
 
@@ -52,13 +59,33 @@ fn lock(slot: &Mutex<Slot>) -> MutexGuard<'_, Slot> {
 impl NextSegment {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Self {
         let slot = Arc::new(Mutex::new(Slot::Empty));
-        Self { disk, dir: dir.to_owned(), segment_bytes, slot }
+        Self { disk, dir: dir.to_owned(), segment_bytes, reserves_space: true, slot }
+    }
+
+    pub(crate) fn reserves_space(&self) -> bool {
+        self.reserves_space
+    }
+
+    /// Stops reserving space if the disk is full, and deletes the empty segments of earlier runs.
+    pub(crate) fn release_space_if_full(&mut self) {
+        self.reserves_space = self.has_room();
+        if !self.reserves_space {
+            for name in [PREALLOCATED_NAME, ON_DEMAND_NAME] {
+                // Usually there is no such file.
+                let _ = pintle_env::remove_file(&*self.disk, &self.dir.join(name));
+            }
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        let wanted_bytes = RESERVED_SEGMENTS * self.segment_bytes;
+        self.disk.space(&self.dir).is_none_or(|space| space.available_bytes >= wanted_bytes)
     }
 
     /// Returns a job that creates the next segment, or `None` if one exists or is being created.
     pub(crate) fn start_job(&self, needs_zeros: bool) -> Option<NextSegmentJob> {
         let mut slot = lock(&self.slot);
-        if !matches!(*slot, Slot::Empty) {
+        if !self.reserves_space || !matches!(*slot, Slot::Empty) {
             return None;
         }
         *slot = Slot::InProgress;
@@ -72,7 +99,7 @@ impl NextSegment {
     }
 
     /// Takes the segment that a job has created, or else creates one that is only preallocated.
-    pub(crate) fn take(&self) -> Result<EmptySegment, Error> {
+    pub(crate) fn take(&mut self) -> Result<EmptySegment, Error> {
         let mut slot = lock(&self.slot);
         if matches!(*slot, Slot::Ready(_) | Slot::Failed)
             && let Slot::Ready(segment) = std::mem::replace(&mut *slot, Slot::Empty)
@@ -81,7 +108,9 @@ impl NextSegment {
         }
         drop(slot);
         let path = self.dir.join(ON_DEMAND_NAME);
-        let file = preallocate(&*self.disk, &path, self.segment_bytes)?;
+        self.reserves_space = self.reserves_space || self.has_room();
+        let reserved_bytes = if self.reserves_space { self.segment_bytes } else { 0 };
+        let file = preallocate(&*self.disk, &path, reserved_bytes)?;
         Ok(EmptySegment { file, path, zeroed_to: 0 })
     }
 }

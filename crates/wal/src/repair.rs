@@ -11,10 +11,14 @@ use crate::decoder::Decoder;
 use crate::error::{Error, LOCK};
 use crate::segment;
 
+/// The most bytes that are truncated without a copy: a request of the default limit fits.
+const MAX_TORN_BYTES: u64 = 2 << 20;
+
 /// A segment from which a torn record was truncated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RepairedSegment {
-    /// The file name. A copy from before the repair is in `<segment>.broken`.
+    /// The file name. A copy from before the repair is in `<segment>.broken`, unless the disk is
+    /// full.
     pub segment: String,
     /// The length before the repair, in bytes.
     pub len_before: u64,
@@ -39,8 +43,18 @@ pub(crate) fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<RepairedSegme
     }
     let broken = dir.join(format!("{}.broken", last.name));
     let len_before = file.len().map_err(Error::io("read the length of", &path))?;
-    copy(disk, &*file, len_before, &broken).map_err(Error::io("write", &broken))?;
     let len = decoder.offset();
+    if let Err(source) = copy(disk, &*file, len_before, &broken) {
+        // A part of the copy would keep a full disk full.
+        let _ = disk.remove_file(&broken);
+        let error = Error::io("write", &broken)(source);
+        // A write that has run out of space leaves the start of a record at the end of the file.
+        // Anything longer may be damage, of which the copy is the only evidence.
+        let is_one_write = len_before.saturating_sub(len) <= MAX_TORN_BYTES;
+        if !(is_one_write && matches!(error, Error::DiskFull { .. })) {
+            return Err(error);
+        }
+    }
     file.set_len(len).map_err(Error::io("truncate", &path))?;
     file.sync_data().map_err(Error::io("sync", &path))?;
     Ok(Some(RepairedSegment { segment: last.name, len_before, len }))

@@ -267,6 +267,7 @@ impl Wal {
         wal.hard_state = recovered.hard_state;
         wal.last_index = last_index;
         wal.snapshot_index = snapshot_index;
+        wal.next.release_space_if_full();
         wal.rewrite_tail(decoder.longest_record())?;
         // A killed process may have renamed files without syncing the directory.
         wal.sync_dir(dir)?;
@@ -294,12 +295,20 @@ impl Wal {
             file.read_exact_at(&mut chunk, start).map_err(Error::io("read", path))?;
             file.write_all_at(&chunk, start).map_err(Error::io("write", path))?;
         }
-        match file.allocate(len.max(self.options.segment_bytes)) {
-            // The log uses the space that there is.
-            Err(error) if is_disk_full(&error) => {}
-            other => other.map_err(Error::io("reserve space for", path))?,
+        if self.reserves_space() {
+            match file.allocate(len.max(self.options.segment_bytes)) {
+                // The log uses the space that there is.
+                Err(error) if is_disk_full(&error) => {}
+                other => other.map_err(Error::io("reserve space for", path))?,
+            }
         }
         self.sync()
+    }
+
+    /// Returns whether segments are preallocated. They are not if the log was opened on a disk
+    /// without room for two of them, until a new segment finds that much.
+    pub fn reserves_space(&self) -> bool {
+        self.next.reserves_space()
     }
 
     /// Returns the snapshots that a member can start from (recorded in the log and committed),
@@ -457,9 +466,10 @@ impl Wal {
         self.written_bytes += bytes.len() as u64;
         self.unsynced += bytes.len() as u64;
         let room = self.options.segment_bytes.saturating_sub(tail.offset);
+        let wants_zeros = self.options.sync && self.next.reserves_space();
         if bytes.len() >= ZERO_AHEAD_BYTES || self.has_large_entries {
             tail.large_bytes += bytes.len() as u64;
-        } else if self.options.sync && tail.offset > tail.zeroed_to && room > 0 {
+        } else if wants_zeros && tail.offset > tail.zeroed_to && room > 0 {
             // A sync takes half as long again when it must also record that preallocated space is
             // in use. Zeros written ahead pay that cost once for many appends.
             let zeros = room.min(ZERO_AHEAD_BYTES as u64) as usize;

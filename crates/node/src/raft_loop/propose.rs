@@ -25,7 +25,10 @@ impl RaftLoop {
                 outcome?;
                 self.on_synced(number)?;
             }
-            Command::SnapshotWritten(written) => self.on_snapshot_written(written?)?,
+            Command::SnapshotWritten(Ok(written)) => self.on_snapshot_written(written)?,
+            Command::SnapshotWritten(Err(error)) => {
+                self.parts.snapshots.retry_if_disk_full(error, self.now)?;
+            }
             Command::LogRead(read) => self.on_log_read(*read)?,
             Command::Applied(result) => self.on_long_apply_done(*result)?,
             Command::Call(call) => call(self),

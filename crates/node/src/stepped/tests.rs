@@ -1,3 +1,5 @@
+mod full_disk;
+
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;

@@ -43,6 +43,8 @@ pub(crate) struct Snapshots {
     pub(crate) last_v2_request: u64,
     /// The earliest time of the next snapshot for a v2 request.
     pub(crate) next_v2_snapshot: Duration,
+    /// The earliest time of any snapshot, after one for which there was no space.
+    pub(crate) retry_at: Duration,
     /// Whether the file of a snapshot is being written.
     pub(crate) is_writing: bool,
     /// The time of the next search for files to delete.
@@ -54,6 +56,9 @@ pub(crate) struct Snapshots {
 /// Time between two searches for old files to delete. There may be some without a new snapshot,
 /// when an operator has lowered the number of files to keep.
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Time after which a snapshot is tried again if there was no space for its file.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Time after which the space of a replaced db file is freed. Most readers have then closed it.
 const REPLACED_DB_DELAY: Duration = Duration::from_secs(1);
@@ -107,6 +112,17 @@ pub(crate) struct DueSnapshot {
     pub(crate) forced: bool,
 }
 
+impl DueSnapshot {
+    /// Returns a snapshot of the current state; `None` if that has no members yet.
+    pub(crate) fn of(state: &State) -> Option<Self> {
+        Some(Self {
+            info: SnapshotInfo::of(state)?,
+            has_v2_keys: has_v2_keys(state),
+            forced: false,
+        })
+    }
+}
+
 /// A snapshot whose file is written, and which must now be recorded in the log.
 #[derive(Debug)]
 pub(crate) struct WrittenSnapshot {
@@ -146,7 +162,7 @@ impl Snapshots {
         let is_wanted = new_entries > self.snapshot_count
             || state.storage_downgrade_target().is_some()
             || self.must_cover_v2_request(state, now);
-        is_wanted && new_entries > 0 && !self.is_writing
+        is_wanted && new_entries > 0 && !self.is_writing && now >= self.retry_at
     }
 
     fn must_cover_v2_request(&self, state: &State, now: Duration) -> bool {
@@ -180,9 +196,7 @@ impl Snapshots {
     /// Returns a snapshot for an orderly stop, if etcd 3.7 could not replay the log since the last
     /// one.
     pub(crate) fn due_snapshot_at_stop(&self, state: &State) -> Option<DueSnapshot> {
-        let info =
-            if self.has_uncovered_v2_request() { SnapshotInfo::of(state)? } else { return None };
-        Some(DueSnapshot { info, has_v2_keys: has_v2_keys(state), forced: false })
+        if self.has_uncovered_v2_request() { DueSnapshot::of(state) } else { None }
     }
 
     fn has_uncovered_v2_request(&self) -> bool {
@@ -207,6 +221,30 @@ impl Snapshots {
         self.last_index = index;
         tracing::info!("snapshot-index" = index, "saved snapshot to disk");
         self.purge_job()
+    }
+
+    /// Handles the failure of a [`SnapshotJob`]. Without space, the snapshot can wait: the log has
+    /// not recorded it, and keeps its entries. Any other error is returned.
+    pub(crate) fn retry_if_disk_full(&mut self, error: Fatal, now: Duration) -> Result<(), Fatal> {
+        if !matches!(error, Fatal::Wal(pintle_wal::Error::DiskFull { .. })) {
+            return Err(error);
+        }
+        self.is_writing = false;
+        self.retry_at = now + RETRY_INTERVAL;
+        tracing::warn!(
+            %error,
+            remedy = "enlarge the volume or free space on it, or the member will stop",
+            "cannot save a snapshot of the log; trying again later"
+        );
+        Ok(())
+    }
+
+    /// Deletes all segments that a restart does not need, unless `--max-wals` is 0.
+    pub(crate) fn purge_unneeded_segments(&self) -> Result<(), Fatal> {
+        if self.max_wals > 0 {
+            pintle_wal::purge(&*self.disk, &self.wal_dir, 1)?;
+        }
+        Ok(())
     }
 
     /// Returns a job that deletes old files, every [`PURGE_INTERVAL`].

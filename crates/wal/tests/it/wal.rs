@@ -345,7 +345,6 @@ fn after_a_full_disk_the_log_must_be_reopened() {
     assert!(matches!(wal.append(&[entry(1, 1, b"")], None), Err(Error::Broken)));
     assert!(matches!(wal.sync(), Err(Error::Broken)));
     drop(wal);
-    disk.set_capacity(None);
     let (mut wal, recovered) = open(&disk, small(4096)).unwrap();
     assert_eq!(recovered.entries, []);
     let _ = wal.append(&[entry(1, 1, b"")], None).unwrap();
