@@ -11,8 +11,9 @@
 //!
 //! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
 //! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`,
-//! `timed_disk`, `read_timeout`, `threads`, `bulk_memory`.
+//! `timed_disk`, `read_timeout`, `threads`, `blocking_pool`, `bulk_memory`.
 
+mod blocking_pool;
 mod bulk_memory;
 mod bulk_writer;
 mod clock;
@@ -29,6 +30,7 @@ mod sim_disk;
 mod threads;
 mod timed_disk;
 
+pub use blocking_pool::{BlockingPool, PoolHandle};
 pub use bulk_memory::bulk_buffer_bytes;
 pub use bulk_writer::BulkWriter;
 pub use clock::{Clock, ManualClock, RealClock, nanos};

@@ -7,6 +7,7 @@ use std::thread::{Builder, JoinHandle};
 
 use rustix::process::{Resource, getrlimit};
 
+use crate::blocking_pool::{self, PoolHandle};
 use crate::control_group::{memory_limit, process_limit};
 
 /// The largest pool. With it, a member also fits a limit of 100 processes that it cannot see, such
@@ -40,11 +41,17 @@ fn threads_within(
     cores.min(allowed as usize).max(1)
 }
 
-/// Starts a thread with a name. An error contains a [`ThreadError`].
+/// Starts a thread with a name, and with the blocking pool of the current thread. An error contains
+/// a [`ThreadError`].
 pub fn spawn_thread<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
+    let pool = PoolHandle::current();
+    let work = move || {
+        blocking_pool::set_current(pool);
+        work()
+    };
     Builder::new().name(name.to_owned()).spawn(work).map_err(|cause| ThreadError::wrap(name, cause))
 }
 

@@ -1,63 +1,37 @@
-//! One pool of blocking threads for several runtimes, each of which would otherwise have its own.
+//! Blocking work of tasks. A member never passes it to tokio, which panics if the system refuses a
+//! thread.
 
-use std::cell::RefCell;
-use std::io;
+pub use pintle_env::BlockingPool;
+use pintle_env::PoolHandle;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
-use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::task::JoinHandle;
-
-thread_local! {
-    static POOL: RefCell<Option<Handle>> = const { RefCell::new(None) };
-}
-
-/// Threads that start when there is work, and end when they are idle. Dropping the pool waits for
-/// work that has begun, unless a task drops it.
-#[derive(Debug)]
-pub struct BlockingPool {
-    /// A runtime without tasks and descriptors. `None` only while this is dropped.
-    runtime: Option<Runtime>,
-}
-
-impl BlockingPool {
-    /// Creates a pool in which work waits if `max_threads` are busy.
-    pub fn new(max_threads: usize) -> io::Result<Self> {
-        let mut builder = Builder::new_current_thread();
-        builder.thread_name("blocking").max_blocking_threads(max_threads);
-        Ok(Self { runtime: Some(builder.build()?) })
-    }
-
-    /// Makes [`spawn_blocking`] use this pool on the current thread.
-    pub fn use_on_this_thread(&self) {
-        POOL.set(self.runtime.as_ref().map(|runtime| runtime.handle().clone()));
-    }
-}
-
-impl Drop for BlockingPool {
-    fn drop(&mut self) {
-        // Waiting would panic in a task.
-        if let Some(runtime) = self.runtime.take_if(|_| Handle::try_current().is_ok()) {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-/// Runs work in the [`BlockingPool`] of this thread, or else in the pool of its runtime.
+/// Runs work in the [`BlockingPool`] of this thread. A thread that is not a member's has none, and
+/// uses the pool of its runtime. The receiver fails if the work panics or the pool has stopped.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
-) -> JoinHandle<T> {
+) -> oneshot::Receiver<T> {
     let caller = Handle::current();
-    let pool = POOL.with_borrow(Option::clone).unwrap_or_else(|| caller.clone());
-    pool.spawn_blocking(move || {
+    let (sender, result) = oneshot::channel();
+    let job = Box::new(move || {
         // Tasks and timers that the work creates belong to the caller's runtime.
         let _entered = caller.enter();
-        work()
-    })
+        // The caller may have given up.
+        let _ = sender.send(work());
+    });
+    match PoolHandle::current() {
+        Some(pool) => pool.submit(job),
+        None => drop(tokio::task::spawn_blocking(job)),
+    }
+    result
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
     use std::thread;
+
+    use tokio::runtime::Builder;
 
     use super::*;
 

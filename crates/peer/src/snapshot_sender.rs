@@ -122,7 +122,7 @@ async fn post_snapshot(
     db_snapshot: DbSnapshot,
     turn: Option<&Mutex<()>>,
 ) -> Result<(), RequestError> {
-    let encoding = tokio::task::spawn_blocking(move || {
+    let encoding = pintle_node::spawn_blocking(move || {
         let message = message.encode();
         let mut bytes = BytesMut::new();
         bytes.put_u64(message.encoded_len() as u64);

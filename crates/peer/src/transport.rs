@@ -41,6 +41,8 @@ const DISCONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Longest time for which a stop waits for blocking threads. They may have files of the member
 /// open, but may also wait for a stalled disk.
 const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most threads that read and write snapshots, or compute hashes for other members.
+const BLOCKING_THREADS: usize = 16;
 
 /// This member's identity towards other members, and the timeouts of its connections.
 #[derive(Debug, Clone)]
@@ -93,6 +95,7 @@ impl Transport {
     /// Starts the thread. Pass the returned transport to the node and to [`Server`](crate::Server).
     pub fn start(node: Node, identity: Identity) -> io::Result<Arc<Self>> {
         let metrics = Metrics::register(node.metrics_registry()).map_err(io::Error::other)?;
+        let pool = pintle_env::BlockingPool::new(BLOCKING_THREADS)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let stop = watch::Sender::new(false);
         let mut stopped = stop.subscribe();
@@ -110,9 +113,11 @@ impl Transport {
         });
         runtime.spawn(url_mismatch::watch(Arc::clone(&shared)));
         let thread = pintle_env::spawn_thread("peer", move || {
+            pool.use_on_this_thread();
             let _ = runtime.block_on(stopped.wait_for(|stop| *stop));
             // Remaining tasks end with the runtime.
-            runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);
+            drop(runtime);
+            pool.stop_within(BLOCKING_WORK_TIMEOUT);
         })?;
         Ok(Arc::new(Self { shared, thread: Mutex::new(Some(thread)) }))
     }

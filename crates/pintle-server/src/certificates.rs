@@ -114,7 +114,7 @@ pub(crate) async fn watch(files: CertificateFiles) -> Infallible {
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let files = files.clone();
         // The panic hook has reported any panic.
-        let _ = tokio::task::spawn_blocking(move || files.reload()).await;
+        let _ = pintle_node::spawn_blocking(move || files.reload()).await;
     }
     std::future::pending().await
 }

@@ -40,7 +40,7 @@ impl QuotaFile {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let path = self.path.clone();
-            let Ok(content) = tokio::task::spawn_blocking(move || read(&path)).await else {
+            let Ok(content) = pintle_node::spawn_blocking(move || read(&path)).await else {
                 continue;
             };
             if content == previous && content != handled {

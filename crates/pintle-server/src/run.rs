@@ -26,6 +26,9 @@ use crate::{Error, StopReason, audit_log, bootstrap, certificates, metrics, span
 const STOP_GRACE: Duration = Duration::from_secs(5);
 /// Longest time to send finished responses after the member has failed or was dropped.
 const RESPONSE_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
+/// The most threads for the blocking work of periodic tasks, backups and the console. It is more
+/// than they can occupy during a stall of the disk, when one must be left to take over a runtime.
+const BLOCKING_THREADS: usize = 64;
 
 /// The phases of a member, in their order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +71,8 @@ pub(crate) fn run(member: BoundMember, mut owner: Owner) {
 
 /// Returns a failure as a reason if it has been logged, and otherwise as an error.
 fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<StopReason, Error> {
+    let pool = pintle_env::BlockingPool::new(BLOCKING_THREADS).map_err(as_kind(Error::Internal))?;
+    pool.use_on_this_thread();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(as_kind(Error::Internal))?;
     runtime.spawn(certificates::watch(member.config.tls.files().clone()));

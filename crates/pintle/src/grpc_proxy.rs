@@ -77,7 +77,13 @@ async fn serve(flags: &Flags) -> Result<Termination, CommandError> {
     systemd::notify_ready();
     let signal = signals.wait().await;
     // Calls in progress need this runtime until they finish.
-    tokio::task::spawn_blocking(|| server.stop(STOP_GRACE)).await.map_err(CommandError::stderr)?;
+    let (sender, stopped) = tokio::sync::oneshot::channel();
+    let stop = move || {
+        server.stop(STOP_GRACE);
+        sender.send(())
+    };
+    pintle_env::spawn_thread("stop", stop).map_err(CommandError::stderr)?;
+    stopped.await.map_err(CommandError::stderr)?;
     tracing::info!(address, "stop listening gRPC proxy client requests");
     Ok(signal)
 }

@@ -99,7 +99,7 @@ impl Driver {
             let (runtime, timeout) =
                 (Arc::clone(&left.runtime), self.context.limits.disk_read_timeout);
             let run_tasks = move || runtime.block_on(step_ended);
-            tokio::task::spawn_blocking(move || pintle_env::with_read_timeout(timeout, run_tasks));
+            drop(crate::spawn_blocking(move || pintle_env::with_read_timeout(timeout, run_tasks)));
         }
     }
 

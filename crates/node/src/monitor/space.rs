@@ -33,7 +33,7 @@ pub(crate) async fn watch_space(driver: &Driver, options: &Options) {
             Some((path, space.available_bytes, wanted_bytes(space, db_bytes)))
         };
         // On another thread, because a network file system may not answer.
-        let tightest = tokio::task::spawn_blocking(move || {
+        let tightest = crate::spawn_blocking(move || {
             let measured = directories.into_iter().filter_map(measure);
             measured.min_by_key(|(_, available, wanted)| signed(*available) - signed(*wanted))
         });
