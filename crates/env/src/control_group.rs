@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 
@@ -30,6 +31,39 @@ pub fn anonymous_memory() -> Option<u64> {
 /// Returns whether a control group limits the CPU time of this process.
 pub fn has_cpu_quota() -> bool {
     read_cpu_quota(Path::new("/"))
+}
+
+/// The statistics of the control groups that limit the CPU time of this process.
+#[derive(Debug)]
+pub struct CpuQuota {
+    stat_files: Vec<PathBuf>,
+}
+
+impl CpuQuota {
+    /// Finds the groups; `None` if none has a quota.
+    pub fn find() -> Option<Self> {
+        Self::find_in(Path::new("/"))
+    }
+
+    fn find_in(root: &Path) -> Option<Self> {
+        let limited = control_groups(root, "cpu").into_iter().filter(|group| limits_cpu(group));
+        let mut stat_files: Vec<_> = limited.map(|group| group.join("cpu.stat")).collect();
+        stat_files.sort();
+        stat_files.dedup();
+        (!stat_files.is_empty()).then_some(Self { stat_files })
+    }
+
+    /// Returns the total time for which the quotas have paused their groups.
+    pub fn throttled_time(&self) -> Duration {
+        let parse = |line: &str| match line.split_once(' ')? {
+            ("throttled_usec", number) => number.parse().ok().map(Duration::from_micros),
+            // Version 1.
+            ("throttled_time", number) => number.parse().ok().map(Duration::from_nanos),
+            _ => None,
+        };
+        let read = |file| fs::read_to_string(file).ok()?.lines().find_map(parse);
+        self.stat_files.iter().filter_map(read).sum()
+    }
 }
 
 fn read_memory_limit(root: &Path) -> Option<u64> {
@@ -62,12 +96,13 @@ pub(crate) fn process_limit() -> Option<u64> {
 }
 
 fn read_cpu_quota(root: &Path) -> bool {
-    let is_limited = |group: &PathBuf| {
-        let read = |file| fs::read_to_string(group.join(file));
-        read("cpu.max").is_ok_and(|quota| !quota.starts_with("max"))
-            || read("cpu.cfs_quota_us").is_ok_and(|quota| !quota.starts_with('-'))
-    };
-    control_groups(root, "cpu").iter().any(is_limited)
+    CpuQuota::find_in(root).is_some()
+}
+
+fn limits_cpu(group: &Path) -> bool {
+    let read = |file| fs::read_to_string(group.join(file));
+    read("cpu.max").is_ok_and(|quota| !quota.starts_with("max"))
+        || read("cpu.cfs_quota_us").is_ok_and(|quota| !quota.starts_with('-'))
 }
 
 /// Returns the directories of the groups of this process and of the groups above them.
@@ -144,11 +179,12 @@ mod tests {
             ("proc/self/cgroup", "0::/system.slice/etcd.service\n"),
             ("sys/fs/cgroup/system.slice/memory.max", "2000000\n"),
             ("sys/fs/cgroup/system.slice/cpu.max", "50000 100000\n"),
+            ("sys/fs/cgroup/system.slice/cpu.stat", "nr_throttled 2\nthrottled_usec 7000\n"),
             ("sys/fs/cgroup/system.slice/etcd.service/memory.max", "max\n"),
             ("sys/fs/cgroup/system.slice/etcd.service/cpu.max", "max 100000\n"),
         ]);
         assert_eq!(read_memory_limit(root.path()), Some(2_000_000));
-        assert!(read_cpu_quota(root.path()));
+        assert_eq!(CpuQuota::find_in(root.path()).unwrap().throttled_time().as_millis(), 7);
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub use blocking_pool::{BlockingPool, PoolHandle};
 pub use bulk_memory::bulk_buffer_bytes;
 pub use bulk_writer::BulkWriter;
 pub use clock::{Clock, ManualClock, RealClock, nanos};
-pub use control_group::{address_limit, anonymous_memory, has_cpu_quota, memory_limit};
+pub use control_group::{CpuQuota, address_limit, anonymous_memory, has_cpu_quota, memory_limit};
 pub use disk::{Access, Disk, DiskSpace, File, Ownership};
 pub use failpoint::failpoint;
 #[cfg(feature = "failpoints")]

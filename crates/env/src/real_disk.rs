@@ -32,11 +32,13 @@ impl Disk for RealDisk {
                 options.write(true).create(true).truncate(false);
             }
         }
-        Ok(Arc::new(RealFile::new(options.open(path)?)))
+        let file = options.open(path).map_err(|error| explain_creation(error, path))?;
+        Ok(Arc::new(RealFile::new(file)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+        created.map_err(|error| explain_creation(error, path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -105,6 +107,28 @@ impl Disk for RealDisk {
         }
         file.sync_all()
     }
+}
+
+/// Adds the cause to the error of a creation if inodes are lacking, which Linux reports as a lack
+/// of space.
+fn explain_creation(error: io::Error, path: &Path) -> io::Error {
+    if error.kind() != io::ErrorKind::StorageFull {
+        return error;
+    }
+    let path = Path::new(".").join(path);
+    match path.ancestors().find_map(|dir| rustix::fs::statvfs(dir).ok()) {
+        Some(stat) => name_lack_of_inodes(error, stat.f_files, stat.f_favail),
+        None => error,
+    }
+}
+
+fn name_lack_of_inodes(error: io::Error, total: u64, available: u64) -> io::Error {
+    // A file system without a fixed number, such as btrfs, reports 0 of 0.
+    if total == 0 || available > 0 {
+        return error;
+    }
+    let text = format!("{error}: all {total} inodes of the file system are in use (see `df -i`)");
+    io::Error::new(error.kind(), text)
 }
 
 fn ownership_of(metadata: &fs::Metadata) -> Ownership {
@@ -232,6 +256,15 @@ mod tests {
     use pintle_testkit::TempDir;
 
     use super::*;
+
+    #[test]
+    fn a_lack_of_inodes_is_named() {
+        let error = |total, available| name_lack_of_inodes(Errno::NOSPC.into(), total, available);
+        assert!(error(64, 0).to_string().contains("all 64 inodes"));
+        assert_eq!(error(64, 0).kind(), io::ErrorKind::StorageFull);
+        assert!(!error(64, 1).to_string().contains("inodes"));
+        assert!(!error(0, 0).to_string().contains("inodes"));
+    }
 
     #[test]
     fn closing_another_handle_keeps_the_segment_lock() {

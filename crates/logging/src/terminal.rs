@@ -12,7 +12,7 @@ const ROUTINE: [&str; 4] = [
     "simple token is not cryptographically signed",
 ];
 /// The fields with whole sentences. Each gets a line of its own.
-const SENTENCES: [&str; 4] = ["error", "reason", "advice", "remedy"];
+const SENTENCES: [&str; 5] = ["error", "cause", "reason", "advice", "remedy"];
 
 /// Formats a line with its line break, or returns nothing for a routine warning.
 pub(crate) fn render(header: &LineHeader<'_>, timestamp: &str, fields: &str) -> String {

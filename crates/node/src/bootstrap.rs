@@ -22,6 +22,7 @@ use crate::context::tokens::SimpleTokens;
 use crate::context::v2_members::V2Members;
 use crate::context::{Context, Limits, StartTime};
 use crate::log_memory::LogMemory;
+use crate::observability::cpu_throttling::CpuThrottling;
 use crate::observability::lifecycle_log::{self, MemberLog};
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::log_writer::LogWriter;
@@ -590,6 +591,7 @@ impl Bootstrapper<'_> {
             first_status: PeerStatus { cluster_id: Some(cluster_id), ..self.first_status },
             founding: FoundingRecord::read(Arc::clone(&self.environment.disk), &self.member_dir),
             removals: Removals::read(&*self.environment.disk, &self.member_dir, commit),
+            cpu_throttling: CpuThrottling::default(),
             raft_thread: OnceLock::new(),
         });
         let random = Random::new(member_id ^ self.environment.clock.unix().as_nanos() as u64);

@@ -21,6 +21,7 @@ use crate::context::member_status::MemberStatus;
 use crate::context::request_ids::RequestIds;
 use crate::context::tokens::SimpleTokens;
 use crate::context::v2_members::V2Members;
+use crate::observability::cpu_throttling::CpuThrottling;
 use crate::observability::lifecycle_log::MemberLog;
 use crate::observability::metrics::Metrics;
 use crate::observability::slow_apply_log::SlowApplyLog;
@@ -58,6 +59,7 @@ pub(crate) struct Context {
     pub(crate) first_status: PeerStatus,
     pub(crate) removals: Removals,
     pub(crate) founding: FoundingRecord,
+    pub(crate) cpu_throttling: CpuThrottling,
     /// The thread `raft`, once it runs.
     pub(crate) raft_thread: OnceLock<Thread>,
 }

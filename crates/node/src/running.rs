@@ -178,6 +178,7 @@ impl Running {
         tokio::join!(
             monitor::watch_stalls(driver, protections.disk_stall_timeout),
             monitor::watch_space(driver, &self.options),
+            driver.context.cpu_throttling.watch(),
             monitor::answer_questions(driver),
         );
     }

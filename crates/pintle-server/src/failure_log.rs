@@ -4,13 +4,28 @@ use pintle_config::MemberConfig;
 
 use crate::Error;
 use crate::bootstrap::{BootstrapError, DiscoveryFailure};
+use crate::error::text_of;
 
 /// Logs a failed start. etcd has one message for all causes that lie in options, files or the
-/// cluster.
+/// cluster, so a field says if the cause is the storage.
 pub(crate) fn log_start_failure(error: &Error) {
     match error {
         Error::Internal(_) => tracing::error!(fatal = true, %error, "the member cannot start"),
-        _ => tracing::error!(fatal = true, %error, "discovery failed"),
+        _ => tracing::error!(fatal = true, %error, cause = cause(error), "discovery failed"),
+    }
+}
+
+fn cause(error: &Error) -> Option<&'static str> {
+    matches!(error, Error::Storage(_)).then_some("the member cannot use its files or their disk")
+}
+
+/// Returns the error for a failed search for the cluster, which also writes to the data directory.
+pub(crate) fn bootstrap_error(error: &anyhow::Error) -> Error {
+    use std::io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+    match causes.any(|it| matches!(it.kind(), ReadOnlyFilesystem | StorageFull | QuotaExceeded)) {
+        true => Error::Storage(text_of(&**error)),
+        false => Error::Bootstrap(text_of(&**error)),
     }
 }
 
@@ -54,4 +69,21 @@ pub(crate) fn log_discovery_failure(config: &MemberConfig, failure: &DiscoveryFa
         }
     };
     advice.iter().for_each(|line| tracing::warn!("{line}"));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[test]
+    fn a_read_only_disk_is_named_as_a_failure_of_the_storage() {
+        let cause_of = |kind: io::ErrorKind| {
+            let error = anyhow::Error::new(io::Error::from(kind)).context("cannot join");
+            cause(&bootstrap_error(&error))
+        };
+        assert!(cause_of(io::ErrorKind::ReadOnlyFilesystem).is_some());
+        assert_eq!(cause_of(io::ErrorKind::ConnectionRefused), None);
+    }
 }

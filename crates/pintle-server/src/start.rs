@@ -7,8 +7,8 @@ use pintle_node::Bootstrap;
 
 use crate::bootstrap::{self, BootstrapError, ClusterSpec};
 use crate::error::StopReason;
-use crate::error::{as_kind, text_of};
-use crate::failure_log::{log_discovery_failure, log_start_failure};
+use crate::error::as_kind;
+use crate::failure_log::{bootstrap_error, log_discovery_failure, log_start_failure};
 use crate::healing::Healer;
 use crate::listeners::{self, MemberListeners};
 use crate::quota_file::QuotaFile;
@@ -49,7 +49,7 @@ impl BoundMember {
             if matches!(cause.downcast_ref(), Some(pintle_node::Fatal::Removed)) {
                 return StopReason::Removed;
             }
-            let error = Error::Bootstrap(text_of(&*cause));
+            let error = bootstrap_error(&cause);
             match cause.downcast_ref() {
                 Some(BootstrapError::Discovery(failure)) => log_discovery_failure(config, failure),
                 _ => log_start_failure(&error),

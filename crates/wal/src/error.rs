@@ -69,8 +69,8 @@ pub enum Error {
     /// Another process has locked the file.
     #[error("{path} is locked by another process")]
     Locked { path: PathBuf },
-    /// The disk or the quota is full.
-    #[error("disk full: cannot {action} {path}: {source}")]
+    /// The disk or the quota is full, or there are no free inodes.
+    #[error("cannot {action} {path}: {source}")]
     DiskFull { action: &'static str, path: PathBuf, source: io::Error },
     /// Any other error of the file system.
     #[error("cannot {action} {path}: {source}")]

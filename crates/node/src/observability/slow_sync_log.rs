@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::observability::cpu_throttling::CpuThrottling;
+
 /// A write can wait for two syncs, and is logged as slow after 300 ms by default.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 /// etcd logs each sync that takes longer, and runbooks search for that line.
@@ -18,11 +20,17 @@ pub(crate) struct SlowSyncLog {
 
 impl SlowSyncLog {
     /// Notes a sync that has just ended, and logs the warning if it is due.
-    pub(crate) fn record(&mut self, now: Duration, took: Duration) {
+    pub(crate) fn record(&mut self, now: Duration, took: Duration, throttling: &CpuThrottling) {
         if took > VERY_SLOW_SYNC {
-            tracing::warn!(?took, "expected-duration" = ?VERY_SLOW_SYNC, "slow fdatasync");
+            let cause = throttling.cause_of(took);
+            tracing::warn!(?took, "expected-duration" = ?VERY_SLOW_SYNC, cause, "slow fdatasync");
         }
-        if self.is_due(now, took) {
+        if !self.is_due(now, took) {
+            return;
+        }
+        if let Some(cause) = throttling.cause_of(took) {
+            tracing::warn!(?took, "expected-duration" = ?SLOW_SYNC, cause, "log syncs end late");
+        } else {
             tracing::warn!(
                 ?took,
                 "expected-duration" = ?SLOW_SYNC,

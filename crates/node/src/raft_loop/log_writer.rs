@@ -110,7 +110,7 @@ impl LogWriter {
         let took = self.context.now().saturating_sub(begun);
         self.context.metrics.wal_fsync.observe(took.as_secs_f64());
         self.context.member_status.record_sync(took);
-        lock(&self.slow_syncs).record(begun + took, took);
+        lock(&self.slow_syncs).record(begun + took, took, &self.context.cpu_throttling);
         Ok(())
     }
 

@@ -188,6 +188,7 @@ impl RaftLoop {
             "heartbeat-interval" = ?interval,
             "expected-duration" = ?interval * 2,
             "exceeded-duration" = ?exceeded,
+            cause = self.context.cpu_throttling.cause_of(interval + exceeded),
             "leader failed to send out heartbeat on time; took too long, leader is overloaded \
              likely from slow disk"
         );
