@@ -22,6 +22,7 @@ use crate::context::tokens::SimpleTokens;
 use crate::context::v2_members::V2Members;
 use crate::context::{Context, Limits, StartTime};
 use crate::log_memory::LogMemory;
+use crate::observability::cpu_throttling::CpuThrottling;
 use crate::observability::lifecycle_log::{self, MemberLog};
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::log_writer::LogWriter;
@@ -153,6 +154,10 @@ impl Bootstrapper<'_> {
         let mut built = self.build(state, log);
         built.raft_loop.load_lost_position(is_forced || !has_log)?;
         built.raft_loop.check_history_marker()?;
+        // A forced start follows a disaster, after which the old log may still be of use.
+        if !is_forced {
+            built.raft_loop.shorten_log_if_disk_full()?;
+        }
         Ok(built)
     }
 
@@ -585,6 +590,7 @@ impl Bootstrapper<'_> {
             first_status: PeerStatus { cluster_id: Some(cluster_id), ..self.first_status },
             founding: FoundingRecord::read(Arc::clone(&self.environment.disk), &self.member_dir),
             removals: Removals::read(&*self.environment.disk, &self.member_dir, commit),
+            cpu_throttling: CpuThrottling::default(),
             raft_thread: OnceLock::new(),
             expiry_observer: OnceLock::new(),
         });
@@ -601,6 +607,7 @@ impl Bootstrapper<'_> {
             last_index: snapshot_index,
             last_v2_request,
             next_v2_snapshot: now,
+            retry_at: now,
             is_writing: false,
             next_purge: now,
             removed_files: self.removed_files,
