@@ -7,7 +7,8 @@
 //! never refused for space that another program with a rule has taken.
 //!
 //! Rules count keys and values, but the store counts pages. The need of a rule is that in pages,
-//! which the guarantee assumes to be at least half full.
+//! which the guarantee assumes to be at least half full. It also assumes values of up to a quarter
+//! of the margin.
 
 use pintle_node::StoreSpace;
 
@@ -55,12 +56,12 @@ impl Demand {
     }
 
     /// Returns whether the store has room for a write within its rule. `rules_bytes` is the sum of
-    /// the sizes of all rules. If they can fill the store, large values stop before the alarm.
+    /// the sizes of all rules. Large values stop before the alarm, which would stop everybody.
     pub(super) fn fits_within_rule(self, store: StoreSpace, rules_bytes: u64) -> bool {
         let is_all_reserved = rules_bytes <= store.quota_bytes / 2;
-        let copied = if is_all_reserved { 0 } else { COPIED_VALUES * self.bytes };
-        PAGE_FACTOR * store.uncommitted_bytes + self.in_flight_bytes + copied + margin(store) / 2
-            < store.free_bytes
+        let (copied, kept) = (COPIED_VALUES * self.bytes, margin(store) / 2);
+        let extra = if is_all_reserved { copied.max(kept) } else { copied + kept };
+        PAGE_FACTOR * store.uncommitted_bytes + self.in_flight_bytes + extra < store.free_bytes
     }
 }
 

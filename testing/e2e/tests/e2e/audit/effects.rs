@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{put, wait_for_lines};
 use crate::guides::Guide;
 use crate::prefixes::{ok, run};
-use crate::timing::TIMEOUT;
+use crate::timing::{STABLE_LEADER, TIMEOUT};
 
 /// Returns the lines of some calls, without the fields that every line has.
 fn log_of(methods: &str, count: usize, calls: impl FnOnce(&Member)) -> Vec<Value> {
@@ -120,8 +120,8 @@ fn find_deletion(cluster: &Cluster) -> Value {
 #[test]
 #[ignore = "needs jq"]
 fn the_recipe_finds_who_deleted_a_key_or_that_its_lease_expired() {
-    let mut cluster =
-        Cluster::start("audit", &[&Server::pintle(); 3], &["--bcrypt-cost=4"]).unwrap();
+    let flags = [&STABLE_LEADER[..], &["--bcrypt-cost=4"]].concat();
+    let mut cluster = Cluster::start("audit", &[&Server::pintle(); 3], &flags).unwrap();
     for at in 0..3 {
         let path = cluster.temp_dir().join(&format!("audit-{at}.log"));
         cluster.stop(at).unwrap();
@@ -129,6 +129,7 @@ fn the_recipe_finds_who_deleted_a_key_or_that_its_lease_expired() {
         cluster.add_flag(at, "--audit-log-prefixes=/app/");
         cluster.restart(at).unwrap();
     }
+    cluster.wait_for_leader().unwrap();
     let setup = "user add root:p,user add ann:p,user grant-role ann root,auth enable";
     setup.split(',').for_each(|command| _ = ok(cluster.member(0), command));
     let root = |command: &str| ok(cluster.member(0), &format!("--user=root:p {command}"));
