@@ -552,15 +552,7 @@ impl Bootstrapper<'_> {
     }
 
     fn build(self, state: State, log: Log) -> Bootstrapped {
-        let Log {
-            wal,
-            raft,
-            cluster_id,
-            member_id,
-            snapshot_index,
-            last_v2_request,
-            corrected_members,
-        } = log;
+        let Log { wal, raft, cluster_id, member_id, corrected_members, .. } = log;
         let bootstrap_peers = self.bootstrap_peers(&state);
         let now = self.environment.clock.now();
         let (metrics, unix) = (Arc::default(), self.environment.clock.unix());
@@ -604,8 +596,8 @@ impl Bootstrapper<'_> {
             snapshot_count: self.options.raft.snapshot_count,
             max_snapshots: self.options.raft.max_snapshots,
             max_wals: self.options.raft.max_wals,
-            last_index: snapshot_index,
-            last_v2_request,
+            last_index: log.snapshot_index,
+            last_v2_request: log.last_v2_request,
             next_v2_snapshot: now,
             retry_at: now,
             is_writing: false,
