@@ -50,7 +50,7 @@ pub struct Quotas {
     /// One measurement with exceptions runs at a time, and one survey, because they may take long.
     measurement_turn: Arc<tokio::sync::Mutex<()>>,
     survey_turn: Arc<tokio::sync::Mutex<()>>,
-    /// The last result of [`Quotas::unused_bytes`], and the time when its measurement began.
+    /// The last result of [`Quotas::unused_bytes`], and the time until which it is reused.
     last_unused_bytes: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
 }
 

@@ -19,12 +19,27 @@ pub struct QuotaLimits {
 
 /// The size that a rule without `bytes` reserves for each of its `keys`.
 const ASSUMED_KEY_BYTES: u64 = 1024;
+/// The size that a rule with `bytes` also reserves for each of its `keys`. It counts twice.
+const KEY_OVERHEAD_BYTES: u64 = 50;
 
 impl QuotaLimits {
     /// Returns the size of the rule: the space that it reserves for keys, values and history.
     pub(super) fn size_bytes(&self) -> u64 {
         let of_keys = self.keys.unwrap_or(0).saturating_mul(ASSUMED_KEY_BYTES);
         self.bytes.unwrap_or(of_keys).saturating_add(self.history_bytes.unwrap_or(0))
+    }
+
+    /// Returns the part of the rule that is still reserved.
+    pub(super) fn unused_bytes(&self, used: Usage) -> u64 {
+        let keys = self.bytes.and(self.keys).unwrap_or(0).saturating_sub(used.keys);
+        let overhead = keys.saturating_mul(KEY_OVERHEAD_BYTES);
+        self.size_bytes().saturating_sub(used.total_bytes()).saturating_add(overhead)
+    }
+
+    /// Returns the history that needs no spare space even in a full prefix, so that its keys can
+    /// be updated after a compaction.
+    pub(super) fn least_history_bytes(&self) -> u64 {
+        self.history_bytes.unwrap_or(self.size_bytes() / 10)
     }
 
     pub(super) fn is_unlimited(&self) -> bool {
@@ -148,11 +163,18 @@ impl QuotaRules {
     /// Returns the sum of the sizes of the enforced rules. It is `u64::MAX` if one with a size has
     /// a `*`, because new matches can appear at any time.
     pub(super) fn size_bytes(&self) -> u64 {
-        let sizes = self.patterns(true).into_iter().map(|pattern| {
-            let size = self.find(&pattern, true).map_or(0, |(_, it)| it.size_bytes());
-            if size > 0 && pattern.contains(&b'*') { u64::MAX } else { size }
-        });
-        sizes.fold(0, u64::saturating_add)
+        if self.new_match_bytes() > 0 { u64::MAX } else { self.sum_of_sizes(false) }
+    }
+
+    /// Returns the size of one further match of each enforced rule with a `*`.
+    pub(super) fn new_match_bytes(&self) -> u64 {
+        self.sum_of_sizes(true)
+    }
+
+    fn sum_of_sizes(&self, with_star: bool) -> u64 {
+        let patterns = self.patterns(true).into_iter().filter(|it| it.contains(&b'*') == with_star);
+        let rules = patterns.filter_map(|pattern| self.find(&pattern, true));
+        rules.map(|(_, it)| it.unused_bytes(Usage::default())).fold(0, u64::saturating_add)
     }
 
     fn patterns(&self, only_enforced: bool) -> Vec<Bytes> {

@@ -2,6 +2,7 @@
 //! as the decision needs: nothing while the store has room for all rules.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use pintle_mvcc::{Reader, Usage};
 use pintle_node::{Error, StoreSpace};
@@ -17,6 +18,10 @@ const NO_SPARE_SPACE: &str = "with its old versions it exceeds its rule, and the
     spare space; compact the store, shorten its retention, or have the limit raised";
 const STORE_IS_FULL: &str = "the store is nearly full; delete keys and compact the store, or \
     raise --quota-backend-bytes";
+
+/// A measurement of all rules is reused for this many times as long as it took, and at most for a
+/// second.
+const REUSE_FACTOR: u32 = 20;
 
 impl Quotas {
     /// Returns whether a write whose costs are reserved fits even if no rule is used at all.
@@ -69,8 +74,11 @@ impl Quotas {
     }
 
     async fn is_within_rule(&self, cost: &Cost, demand: Demand) -> Result<bool, Error> {
-        let fits =
-            |used: Usage| used.total_bytes() + demand.in_flight_bytes <= cost.limits.size_bytes();
+        let others_bytes = demand.in_flight_bytes - demand.bytes;
+        let fits = |used: Usage| {
+            used.total_bytes() + demand.in_flight_bytes <= cost.limits.size_bytes()
+                || used.history_bytes + others_bytes <= cost.limits.least_history_bytes()
+        };
         let (id, growth) = (cost.account_id(), self.node.reads().with_store(Reader::growth));
         if self.ledger().account(&id).most_usage(growth).is_some_and(fits) {
             return Ok(true);
@@ -92,23 +100,22 @@ impl Quotas {
     }
 
     /// Returns the sum of what the enforced rules have not used yet. A compaction raises it at any
-    /// time, so callers share only a measurement that began after they asked.
+    /// time, so a measurement is reused only as far as its cost demands.
     pub(super) async fn unused_bytes(&self) -> Result<u64, Error> {
-        if self.ledger().rules_bytes == u64::MAX {
-            return Ok(u64::MAX);
-        }
         let asked_at = Instant::now();
         let mut last = Arc::clone(&self.last_unused_bytes).lock_owned().await;
-        if let Some((bytes, _)) = last.filter(|(_, begun)| *begun > asked_at) {
+        if let Some((bytes, _)) = last.filter(|(_, until)| *until > asked_at) {
             return Ok(bytes);
         }
-        let (begun, rules) = (Instant::now(), Arc::clone(&self.ledger().rules));
+        let rules = Arc::clone(&self.ledger().rules);
         let store = self.node.reads().with_store(Reader::clone);
         let measure = move || {
+            let begun = Instant::now();
             let unused = measure_each(&store, &rules, true)
-                .map(|(_, limits, used)| limits.size_bytes().saturating_sub(used.total_bytes()));
-            let bytes = unused.fold(0, u64::saturating_add);
-            *last = Some((bytes, begun));
+                .map(|(_, limits, used)| limits.unused_bytes(used));
+            let bytes = unused.fold(rules.new_match_bytes(), u64::saturating_add);
+            let reuse = (begun.elapsed() * REUSE_FACTOR).min(Duration::from_secs(1));
+            *last = Some((bytes, Instant::now() + reuse));
             bytes
         };
         self.node.run_blocking(measure).await

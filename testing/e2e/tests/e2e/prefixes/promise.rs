@@ -108,6 +108,23 @@ fn a_program_can_fill_its_rule_after_another_has_taken_the_spare_space() {
 }
 
 #[test]
+fn without_spare_space_only_history_is_refused() {
+    let dir = TempDir::new("rules");
+    let rules = "- { prefix: /a/, keys: 100 }\n- { prefix: /b/, bytes: 60kB }\n\
+                 - { prefix: /unused/, bytes: 1GB }";
+    let flags = [QUOTA, "--unsafe-no-fsync", &quota_flag(&dir, rules)];
+    let cluster = Cluster::start("spare", &[&Server::pintle()], &flags).unwrap();
+    let put = |key: &str| {
+        let (key, value) = (key.to_owned().into(), vec![0; 50_000].into());
+        cluster.call(0, &PutRequest { key, value, ..Default::default() })
+    };
+    (0..90).for_each(|number| _ = put(&format!("/a/{number}")).unwrap());
+    put("/b/key").unwrap();
+    put("/b/key").expect("a full prefix without history can be updated");
+    assert!(put("/b/key").unwrap_err().message.contains("no spare space"));
+}
+
+#[test]
 fn many_small_prefixes_do_not_fill_the_store_together() {
     let dir = TempDir::new("rules");
     let flags = [QUOTA, "--unsafe-no-fsync", &quota_flag(&dir, "- { prefix: /*/, bytes: 100kB }")];

@@ -78,7 +78,8 @@ fn the_status_shows_the_space_that_no_rule_has_reserved() {
         ("prefix: a/, keys: 1000", 28),
         ("prefix: a/, bytes: 1MB, enforce: false", 30),
         ("prefix: a/, bytes: 1GB", 14),
-        ("prefix: '*/', bytes: 1MB", 14),
+        ("prefix: '*/', bytes: 1MB", 28),
+        ("prefix: a/, bytes: 1MB, keys: 100000", 18),
     ] {
         let (member, _dir) = start(&format!("- {{ {rule} }}"), &["--quota-backend-bytes=32000000"]);
         let note = run(&member, "quota status", "").stderr;
