@@ -5,8 +5,9 @@
 //! connection share a link, so their progress is added up.
 //!
 //! Guarantee: each call that may send its whole request has a share of one of these two stages,
-//! because its bytes take memory also while the kernel has them. If calls wait for both stages,
-//! those of silent connections are refused. A call that is merely slow is never refused.
+//! because its bytes take memory also while the kernel has them. If both are full and another
+//! connection waits, the calls of silent connections are refused. A call that is merely slow is
+//! never refused, so others then wait for the end of one.
 //!
 //! A call waits for as long as the queue moves. If the calls before it only end by their timeouts,
 //! as without a quorum, it gets a timeout too.
@@ -59,8 +60,10 @@ impl RequestTurn {
         client: Option<IpAddr>,
         bytes: usize,
     ) -> Option<Self> {
+        let share = account.request(Stage::Requests, &client, bytes)?;
+        account.waiting_requests.fetch_add(1, Relaxed);
         Some(Self {
-            share: Some(account.request(Stage::Requests, &client, bytes)?),
+            share: Some(share),
             phase: Phase::Waiting { queue_progress: account.budget.queue_progress.load(Relaxed) },
             check: Box::pin(sleep(account.budget.request_timeout)),
             account: Arc::clone(account),
@@ -77,6 +80,10 @@ impl RequestTurn {
         cx: &mut Context<'_>,
         received_bytes: usize,
     ) -> Poll<Result<(), pintle_node::Error>> {
+        // The first parts of waiting requests may fill the link for a while.
+        let new_bytes = received_bytes.saturating_sub(self.received_bytes) as u64;
+        self.received_bytes = received_bytes;
+        let total_bytes = self.account.received_bytes.fetch_add(new_bytes, Relaxed) + new_bytes;
         if let (Phase::Waiting { queue_progress }, Some(share)) = (&mut self.phase, &self.share) {
             if share.poll_granted(cx).is_pending() {
                 let budget = &self.account.budget;
@@ -91,27 +98,24 @@ impl RequestTurn {
             }
             let since = Instant::now();
             self.phase = Phase::Granted { since, due_bytes: 0, live_bytes: 0, silent_checks: 0 };
-            self.received_bytes = received_bytes;
+            self.account.waiting_requests.fetch_sub(1, Relaxed);
         }
-        self.check_progress(cx, received_bytes);
+        self.check_progress(cx, total_bytes);
         let budget = &self.account.budget;
-        let has_queue = |stage| budget.lane(stage).is_some_and(|lane| lane.waiting_calls() > 0);
+        let waiting = |stage| budget.lane(stage).map_or(0, |lane| lane.waiting_calls());
         if matches!(self.phase, Phase::Granted { silent_checks: SILENT_CHECKS.., .. })
-            && has_queue(Stage::Requests)
-            && has_queue(Stage::SlowRequests)
+            && waiting(Stage::Requests) > self.account.waiting_requests.load(Relaxed)
+            && waiting(Stage::SlowRequests) > 0
         {
             return Poll::Ready(Err(pintle_node::Error::TooManyRequests));
         }
         Poll::Ready(Ok(()))
     }
 
-    fn check_progress(&mut self, cx: &mut Context<'_>, received_bytes: usize) {
+    fn check_progress(&mut self, cx: &mut Context<'_>, total_bytes: u64) {
         let Phase::Granted { since, due_bytes, live_bytes, silent_checks } = &mut self.phase else {
             return;
         };
-        let new_bytes = received_bytes.saturating_sub(self.received_bytes) as u64;
-        self.received_bytes = received_bytes;
-        let total_bytes = self.account.received_bytes.fetch_add(new_bytes, Relaxed) + new_bytes;
         if total_bytes >= *due_bytes {
             *due_bytes = total_bytes + MIN_PROGRESS_BYTES;
             self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
@@ -148,6 +152,9 @@ impl RequestTurn {
 
 impl Drop for RequestTurn {
     fn drop(&mut self) {
+        if matches!(self.phase, Phase::Waiting { .. }) {
+            self.account.waiting_requests.fetch_sub(1, Relaxed);
+        }
         self.pass_on();
     }
 }
@@ -223,6 +230,17 @@ mod tests {
         }
         assert!(turns.len() >= 4);
         assert!(turns.iter_mut().all(|turn| poll(turn, 0) == Poll::Ready(Ok(()))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_pauses_is_not_refused_for_its_own_waiting_requests() {
+        let mut turns = requests();
+        let account = Arc::clone(&turns[0].account);
+        turns.extend((0..20).flat_map(|_| RequestTurn::request(&account, None, MIB)));
+        for _ in 0..4 * SILENT_CHECKS {
+            sleep(PROGRESS_INTERVAL).await;
+            assert!(turns.iter_mut().all(|it| !matches!(poll(it, 0), Poll::Ready(Err(_)))));
+        }
     }
 
     #[tokio::test(start_paused = true)]
