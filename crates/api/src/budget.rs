@@ -6,8 +6,7 @@
 //! So a call has a [`Share`] only while the member works on it: while its request arrives quickly
 //! and is handled, while its write is in raft, and from before its rows are read until its reply
 //! can be sent. A reply that is being sent has none; it keeps little memory instead. Shares are
-//! taken in this order, so there is no deadlock. Small calls take none. Requests that arrive
-//! slowly have a stage of their own.
+//! taken in this order, so there is no deadlock. Small calls take none.
 //!
 //! Short replies and long replies each have a quarter of the budget, so long ones delay no short
 //! ones. A read also holds its share while its reply is compressed. Only puts, deletes and
@@ -76,11 +75,9 @@ pub(crate) enum Stage {
     Writes,
     /// Large requests, from the first bytes until the reply.
     Requests,
-    /// Large requests that arrive so slowly that they have passed their turns on.
-    SlowRequests,
 }
 
-const STAGES: usize = 5;
+const STAGES: usize = 4;
 
 impl Stage {
     /// Returns the stage of a reply of this size.
@@ -127,7 +124,6 @@ impl Budget {
             part("long_replies"),
             is_fair.then(|| Lane::new("writes", writes.window_bytes(), &metrics)),
             request_bytes.map(|bytes| Lane::new("requests", bytes, &metrics)),
-            request_bytes.map(|bytes| Lane::new("slow_requests", bytes, &metrics)),
         ];
         // For dashboards and alerts that ask for it.
         register_counter(

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, Hash};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::AtomicU64;
 use std::task::{Context, Poll};
 
 use tokio::sync::OwnedSemaphorePermit;
@@ -17,20 +17,13 @@ use super::{Budget, Stage};
 pub struct Account {
     pub(super) budget: Arc<Budget>,
     id: u64,
-    /// The bytes of large requests that have arrived.
+    /// The bytes of large requests that have arrived during their turns.
     pub(super) received_bytes: AtomicU64,
-    /// The number of large requests that wait for their turns.
-    pub(super) waiting_requests: AtomicUsize,
 }
 
 impl Account {
     pub(super) fn new(budget: Arc<Budget>, id: u64) -> Self {
-        Self {
-            budget,
-            id,
-            received_bytes: AtomicU64::new(0),
-            waiting_requests: AtomicUsize::new(0),
-        }
+        Self { budget, id, received_bytes: AtomicU64::new(0) }
     }
 
     /// Returns whether calls wait for this stage.
@@ -59,7 +52,7 @@ impl Account {
 }
 
 /// Bytes of the budget that a call holds or waits for, until this is dropped. Its owner must not
-/// wait for a slow client meanwhile, except as `request_turn` describes.
+/// wait for a slow client meanwhile.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,
