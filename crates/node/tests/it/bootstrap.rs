@@ -324,7 +324,9 @@ fn old_snapshots_and_segments_are_deleted_at_start_when_the_limits_were_lowered(
     for _ in 0..20 {
         put_repeatedly(&mut cluster, 0, 50);
     }
-    assert_eq!((count("snap", ".snap"), count("wal", ".wal") > 2), (5, true));
+    // The last put may have begun a snapshot, whose purge follows.
+    cluster.run_until("five snapshots", |_| count("snap", ".snap") == 5);
+    assert!(count("wal", ".wal") > 2);
     cluster.kill(0);
     let options = &mut cluster.members[0].options;
     (options.raft.max_snapshots, options.raft.max_wals, options.raft.snapshot_count) =

@@ -46,6 +46,11 @@ fn clusters_recover_from_random_faults() {
 }
 
 #[test]
+fn a_cluster_restores_its_backups_across_runs() {
+    reach_case(32, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.crossings));
+}
+
+#[test]
 fn a_cluster_restores_its_backups_around_a_gap() {
     reach_case(45, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.gaps));
 }
@@ -67,10 +72,9 @@ fn an_idle_member_uploads_a_large_base_before_the_run_ends() {
 
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
 fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
-    let BackupReport { restores, crossings, refusals, compared_bases, .. } = sum.backups;
+    let BackupReport { restores, refusals, compared_bases, .. } = sum.backups;
     let others = [
         ("restores", restores),
-        ("restores across runs", crossings),
         ("refused restores", refusals),
         ("compared bases", compared_bases),
         ("stalled uploaders", sum.backups.stalls),

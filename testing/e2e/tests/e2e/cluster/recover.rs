@@ -63,6 +63,7 @@ fn the_documented_commands_bring_all_keys_back() {
         let (_, text) = blocks.iter().find(|(info, _)| info == name).expect(name);
         let text = text.replace("/var/lib/etcd/*.old*", "m1.etcd m2.etcd");
         let text = text.replace("/var/lib/etcd/cluster", "new.etcd");
+        let text = text.replace("--name a ", "--name m1 ");
         text.replace("https://10.0.0.1:2380", &format!("http://{peer}"))
     };
     let report = run(&block("sh report"), dir).stdout;
