@@ -4,7 +4,7 @@
 //! reserves what it has not used yet, and all reservations together take at most half of the store.
 //!
 //! The guarantee: while the rules need at most half of the store, a program within its rule is
-//! never refused for space that another program with a rule has taken.
+//! never refused for space that another program with a limit of bytes has taken.
 //!
 //! Rules count keys and values, but the store counts pages. The need of a rule is that in pages,
 //! which the guarantee assumes to be at least half full. It also assumes values of up to a quarter

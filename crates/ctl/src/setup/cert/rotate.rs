@@ -62,7 +62,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         create_whole(&next, create_authorities)?;
         add_trust(&folder)?;
         context
-            .write_line("This begins a new rotation. The old keys work until its third step.")?;
+            .write_line("This begins a new rotation. The old keys are accepted until step 4.")?;
         return print_step(context, &folder, None);
     }
     if let Some((unfinished, problems)) = find_unfinished(context, &folder).await? {
