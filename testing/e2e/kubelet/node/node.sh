@@ -68,7 +68,8 @@ start_node() {
 
 # Starts a node whose static pod runs pintle from the start.
 start_node_with_pintle() {
-  manual install/kubeadm patch
+  # A new cluster has no version to hold.
+  manual install/kubeadm patch '/^VERSION=/,+1d; /env:/,+1d'
   start_node 'etcd: {local: {imageTag: 3.7.1}}'
 }
 
