@@ -66,10 +66,14 @@ start_node() {
   add_volumes
 }
 
+# Writes the guide's patch for a new cluster, which has no version to hold.
+patch_new_cluster() {
+  manual install/kubeadm patch '/^VERSION=/,+1d; /env:/,+1d'
+}
+
 # Starts a node whose static pod runs pintle from the start.
 start_node_with_pintle() {
-  # A new cluster has no version to hold.
-  manual install/kubeadm patch '/^VERSION=/,+1d; /env:/,+1d'
+  patch_new_cluster
   start_node 'etcd: {local: {imageTag: 3.7.1}}'
 }
 

@@ -37,7 +37,7 @@ resources:
   - resources: [secrets]
     providers: [aesgcm: { keys: [{ name: first, secret: $(openssl rand -base64 32) }] }]
 END
-manual install/kubeadm patch
+patch_new_cluster
 start_node "etcd: {local: {imageTag: 3.7.1, extraArgs: [{name: backup-url, value: '$backup'}]}}" \
   'apiServer: {extraArgs: [{name: encryption-provider-config,' \
   '  value: /etc/kubernetes/pki/encryption.yaml}]}'
