@@ -15,7 +15,8 @@
 //!
 //! So alarms and permissions are checked before the proposal. If users or roles change after that,
 //! the auth revision in the request makes etcd reject it too, wherever it checks any permission.
-//! Where it checks none, such a change must not make pintle reject the request either.
+//! A request that etcd may not check at all carries no auth revision, so that both execute it after
+//! an unrelated change. They still differ if that change revokes the request's own permission.
 
 use pintle_proto::etcdserverpb::request_op::Request as Op;
 use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RequestOp, TxnRequest};
