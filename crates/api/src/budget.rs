@@ -6,7 +6,8 @@
 //! So a call has a [`Share`] only while the member works on it: while its request arrives quickly
 //! and is handled, while its write is in raft, and from before its rows are read until its reply
 //! can be sent. A reply that is being sent has none; it keeps little memory instead. Shares are
-//! taken in this order, so there is no deadlock. Small calls take none.
+//! taken in this order, so there is no deadlock. Small calls take none. Before all these, a large
+//! request gets room for its body, which it keeps also if it arrives slowly (`request_turn`).
 //!
 //! Short replies and long replies each have a quarter of the budget, so long ones delay no short
 //! ones. A read also holds its share while its reply is compressed. Only puts, deletes and
@@ -65,6 +66,9 @@ const MAX_WINDOW_BYTES: usize = 128 << 20;
 /// The bytes of requests that one connection typically has on their way. The budget has room for
 /// those of one connection at least.
 const CONNECTION_REQUEST_BYTES: usize = 4 << 20;
+/// The least room for the bodies of requests. A lane keeps an eighth for clients that hold nothing,
+/// which must be more than a request of the default limit, 1.5 MiB.
+const MIN_BODY_BYTES: usize = 16 << 20;
 
 /// A part of the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,11 +77,13 @@ pub(crate) enum Stage {
     LongReplies,
     /// Writes that are in raft.
     Writes,
-    /// Large requests, from the first bytes until the reply.
+    /// Large requests that arrive quickly, from the first bytes until the reply.
     Requests,
+    /// The same, and those that arrive slowly or are next in line.
+    RequestBodies,
 }
 
-const STAGES: usize = 4;
+const STAGES: usize = 5;
 
 impl Stage {
     /// Returns the stage of a reply of this size.
@@ -117,6 +123,7 @@ impl Budget {
         let part = |kind| memory_bytes.map(|all| Lane::new(kind, all / 4, &metrics));
         let writes = Writes::new(memory_bytes.unwrap_or(MAX_WINDOW_BYTES));
         let request_bytes = memory_bytes.map(|all| all.max(CONNECTION_REQUEST_BYTES));
+        let body_bytes = request_bytes.map(|bytes| bytes.saturating_mul(2).max(MIN_BODY_BYTES));
         let eager_connections =
             Arc::new(Semaphore::new(request_bytes.unwrap_or(0) / CONNECTION_REQUEST_BYTES));
         let lanes = [
@@ -124,6 +131,7 @@ impl Budget {
             part("long_replies"),
             is_fair.then(|| Lane::new("writes", writes.window_bytes(), &metrics)),
             request_bytes.map(|bytes| Lane::new("requests", bytes, &metrics)),
+            body_bytes.map(|bytes| Lane::new("request_bodies", bytes, &metrics)),
         ];
         // For dashboards and alerts that ask for it.
         register_counter(

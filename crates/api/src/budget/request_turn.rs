@@ -1,8 +1,18 @@
 //! The permission to receive a large request, so that a burst of them waits at the clients.
 //!
-//! A call keeps its turn until it ends. A client that sends slowly or not at all would keep others
-//! waiting, so its calls lose their turns, and go on outside the budget. The requests of one
-//! connection share a link, so their progress is added up.
+//! Guarantee: a burst of large requests takes a bounded amount of memory, in the member and in the
+//! kernel's socket buffers, whether the clients, the network or the member are slow.
+//!
+//! A call takes two shares before its client may send the rest of the request:
+//!
+//! 1. *Room* for its body, which it keeps until it ends. A flow-control window cannot be taken
+//!    back, so the room is the bound. There is enough of it for slow senders beside quick ones.
+//! 2. A *turn*, which limits the requests that the member works on. A client that sends slowly or
+//!    not at all would keep others waiting, so its calls pass their turns on. The requests of one
+//!    connection share a link, so their progress is added up.
+//!
+//! Two kinds of calls are refused, and only while others wait for room: one whose client has
+//! stopped sending, and one that finds the queue too long, since each call in it holds 64 KiB.
 //!
 //! A call waits for as long as the queue moves. If the calls before it only end by their timeouts,
 //! as without a quorum, it gets a timeout too.
@@ -11,22 +21,31 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use pintle_node::Error;
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::{Account, Share, Stage};
+use super::{Account, SMALL_BYTES, Share, Stage};
 
 /// The time in which a connection must send [`MIN_PROGRESS_BYTES`] to keep its turns.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_PROGRESS_BYTES: u64 = 256 << 10;
+/// A call has stopped if its connection was idle in this many intervals since its last bytes. They
+/// are counted and not timed, so that a pause of the member is not blamed on the client.
+const MAX_IDLE_INTERVALS: u32 = 8;
+/// The calls of a connection that may wait however long the queue is, so that a flood of another
+/// client does not get them refused.
+const ALWAYS_QUEUED_CALLS: usize = 4;
 
 /// The turn of one call, or its place in the queue.
 pub(crate) struct RequestTurn {
     account: Arc<Account>,
-    /// `None` after the turn is lost.
-    share: Option<Share>,
+    client: Option<IpAddr>,
+    room: Share,
+    /// `None` until the call has its room, and after it has passed its turn on.
+    turn: Option<Share>,
     phase: Phase,
     /// The next check whether the queue or the connection makes progress.
     check: Pin<Box<Sleep>>,
@@ -34,10 +53,23 @@ pub(crate) struct RequestTurn {
 }
 
 enum Phase {
+    /// The queue was too long.
+    Refused,
     /// With the budget's `queue_progress` at the last check.
-    Waiting { queue_progress: u64 },
-    /// With the count of received bytes that the account must reach by the next check.
-    Granted { since: Instant, due_bytes: u64 },
+    Waiting {
+        queue_progress: u64,
+    },
+    Receiving(Progress),
+}
+
+/// The progress of a call whose client may send. The bytes are those of the whole connection.
+struct Progress {
+    since: Instant,
+    /// The count that the connection must reach by the next check.
+    due_bytes: u64,
+    /// The count at the last check.
+    checked_bytes: u64,
+    idle_intervals: u32,
 }
 
 impl RequestTurn {
@@ -47,11 +79,21 @@ impl RequestTurn {
         client: Option<IpAddr>,
         bytes: usize,
     ) -> Option<Self> {
+        let room = account.request(Stage::RequestBodies, &client, bytes)?;
+        let other_calls = account.large_requests.fetch_add(1, Relaxed);
+        let queued_bytes = room.lane().waiting_calls() * SMALL_BYTES;
+        let is_queue_full = queued_bytes / 2 > room.lane().capacity();
+        let phase = match is_queue_full && other_calls >= ALWAYS_QUEUED_CALLS {
+            true => Phase::Refused,
+            false => Phase::Waiting { queue_progress: account.budget.queue_progress.load(Relaxed) },
+        };
         Some(Self {
-            share: Some(account.request(Stage::Requests, &client, bytes)?),
-            phase: Phase::Waiting { queue_progress: account.budget.queue_progress.load(Relaxed) },
-            check: Box::pin(sleep(account.budget.request_timeout)),
             account: Arc::clone(account),
+            client,
+            room,
+            turn: None,
+            phase,
+            check: Box::pin(sleep(account.budget.request_timeout)),
             received_bytes: 0,
         })
     }
@@ -62,49 +104,80 @@ impl RequestTurn {
         &mut self,
         cx: &mut Context<'_>,
         received_bytes: usize,
-    ) -> Poll<Result<(), pintle_node::Error>> {
-        let Some(share) = &self.share else { return Poll::Ready(Ok(())) };
-        if let Phase::Waiting { queue_progress } = &mut self.phase {
-            if share.poll_granted(cx).is_pending() {
-                let budget = &self.account.budget;
-                while self.check.as_mut().poll(cx).is_ready() {
-                    let current = budget.queue_progress.load(Relaxed);
-                    if std::mem::replace(queue_progress, current) == current {
-                        return Poll::Ready(Err(pintle_node::Error::Timeout));
-                    }
-                    self.check.as_mut().reset(Instant::now() + budget.request_timeout);
-                }
-                return Poll::Pending;
-            }
-            self.phase = Phase::Granted { since: Instant::now(), due_bytes: 0 };
-            self.received_bytes = received_bytes;
-        }
-        self.check_progress(cx, received_bytes);
-        Poll::Ready(Ok(()))
-    }
-
-    fn check_progress(&mut self, cx: &mut Context<'_>, received_bytes: usize) {
-        let Phase::Granted { since, due_bytes } = &mut self.phase else { return };
+    ) -> Poll<Result<(), Error>> {
+        // The first parts of waiting requests count too, because they can fill a slow link.
         let new_bytes = received_bytes.saturating_sub(self.received_bytes) as u64;
         self.received_bytes = received_bytes;
-        let total_bytes = self.account.received_bytes.fetch_add(new_bytes, Relaxed) + new_bytes;
-        if total_bytes >= *due_bytes {
-            *due_bytes = total_bytes + MIN_PROGRESS_BYTES;
-            self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
-            // On a slow link, all turns may last longer than a timeout.
-            if since.elapsed() >= self.account.budget.request_timeout / 2 {
-                self.account.budget.queue_progress.fetch_add(1, Relaxed);
+        self.account.received_bytes.fetch_add(new_bytes, Relaxed);
+        ready!(self.poll_queue(cx))?;
+        Poll::Ready(self.check_progress(cx, new_bytes))
+    }
+
+    /// Ready when the call has left the queue.
+    fn poll_queue(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        let queue_progress = match &mut self.phase {
+            Phase::Refused => return Poll::Ready(Err(Error::TooManyRequests)),
+            Phase::Waiting { queue_progress } => queue_progress,
+            Phase::Receiving(_) => return Poll::Ready(Ok(())),
+        };
+        if self.turn.is_none() && self.room.poll_granted(cx).is_ready() {
+            self.turn = self.account.request(Stage::Requests, &self.client, self.room.bytes());
+        }
+        if self.turn.as_ref().is_some_and(|turn| turn.poll_granted(cx).is_ready()) {
+            let since = Instant::now();
+            let progress = Progress { since, due_bytes: 0, checked_bytes: 0, idle_intervals: 0 };
+            self.phase = Phase::Receiving(progress);
+            return Poll::Ready(Ok(()));
+        }
+        let budget = &self.account.budget;
+        while self.check.as_mut().poll(cx).is_ready() {
+            let current = budget.queue_progress.load(Relaxed);
+            if std::mem::replace(queue_progress, current) == current {
+                return Poll::Ready(Err(Error::Timeout));
+            }
+            self.check.as_mut().reset(Instant::now() + budget.request_timeout);
+        }
+        Poll::Pending
+    }
+
+    /// Passes the turn on if the client is slow, and fails if it has stopped in the way of others.
+    fn check_progress(&mut self, cx: &mut Context<'_>, new_bytes: u64) -> Result<(), Error> {
+        let Phase::Receiving(progress) = &mut self.phase else { return Ok(()) };
+        let budget = &self.account.budget;
+        if new_bytes > 0 {
+            progress.idle_intervals = 0;
+            // On a slow link, all calls may last longer than a timeout.
+            if progress.since.elapsed() >= budget.request_timeout / 2 {
+                budget.queue_progress.fetch_add(1, Relaxed);
             }
         }
-        if self.check.as_mut().poll(cx).is_ready() {
+        let total_bytes = self.account.received_bytes.load(Relaxed);
+        if total_bytes >= progress.due_bytes {
+            progress.due_bytes = total_bytes + MIN_PROGRESS_BYTES;
+            self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
+        }
+        let mut is_slow = false;
+        while self.check.as_mut().poll(cx).is_ready() {
+            is_slow = true;
+            let was_idle =
+                std::mem::replace(&mut progress.checked_bytes, total_bytes) == total_bytes;
+            progress.idle_intervals = progress.idle_intervals.saturating_add(was_idle.into());
+            self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
+        }
+        let has_stopped = progress.idle_intervals >= MAX_IDLE_INTERVALS;
+        if is_slow {
             self.pass_on();
+        }
+        match has_stopped && self.room.lane().waiting_calls() > 0 {
+            true => Err(Error::TooManyRequests),
+            false => Ok(()),
         }
     }
 
     fn pass_on(&mut self) {
         let budget = &self.account.budget;
-        if let (Some(_), Phase::Granted { since, .. }) = (self.share.take(), &self.phase)
-            && since.elapsed() < budget.request_timeout
+        if let (Some(_), Phase::Receiving(progress)) = (self.turn.take(), &self.phase)
+            && progress.since.elapsed() < budget.request_timeout
         {
             budget.queue_progress.fetch_add(1, Relaxed);
         }
@@ -113,60 +186,10 @@ impl RequestTurn {
 
 impl Drop for RequestTurn {
     fn drop(&mut self) {
+        self.account.large_requests.fetch_sub(1, Relaxed);
         self.pass_on();
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::task::Waker;
-
-    use super::*;
-    use crate::budget::Budget;
-    use crate::limits::ClientLimits;
-
-    const MIB: usize = 1 << 20;
-    const TIMEOUT: Duration = Duration::from_secs(7);
-
-    /// Returns five requests of one connection, of which the first three have their turns.
-    fn requests() -> Vec<RequestTurn> {
-        let limits = ClientLimits { memory_bytes: Some(4 * MIB), ..ClientLimits::default() };
-        let account = Budget::new(&limits, TIMEOUT, &Default::default()).unwrap().open_account();
-        let mut turns: Vec<_> =
-            (0..5).flat_map(|_| RequestTurn::request(&account, None, MIB)).collect();
-        assert_eq!(count_ready(&mut turns, 0), 3);
-        turns
-    }
-
-    fn poll(turn: &mut RequestTurn, received_bytes: usize) -> Poll<Result<(), pintle_node::Error>> {
-        turn.poll_receive(&mut Context::from_waker(Waker::noop()), received_bytes)
-    }
-
-    fn count_ready(turns: &mut [RequestTurn], received_bytes: usize) -> usize {
-        turns.iter_mut().map(|turn| poll(turn, received_bytes)).filter(Poll::is_ready).count()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn requests_keep_their_turns_while_their_connection_makes_progress() {
-        let mut turns = requests();
-        for step in 1..=200 {
-            sleep(PROGRESS_INTERVAL / 5).await;
-            assert_eq!(count_ready(&mut turns, step * 30_000), 3);
-        }
-        for _ in 0..2 {
-            sleep(PROGRESS_INTERVAL * 2).await;
-            count_ready(&mut turns, 6_000_000);
-        }
-        assert_eq!(count_ready(&mut turns, 6_000_000), 5);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_request_times_out_only_if_the_queue_stands_still() {
-        let mut turns = requests();
-        turns.remove(0);
-        sleep(TIMEOUT * 2).await;
-        assert_eq!(poll(&mut turns[3], 0), Poll::Pending);
-        sleep(TIMEOUT * 2).await;
-        assert_eq!(poll(&mut turns[3], 0), Poll::Ready(Err(pintle_node::Error::Timeout)));
-    }
-}
+mod tests;

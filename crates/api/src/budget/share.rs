@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, Hash};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::task::{Context, Poll};
 
 use tokio::sync::OwnedSemaphorePermit;
@@ -17,13 +17,15 @@ use super::{Budget, Stage};
 pub struct Account {
     pub(super) budget: Arc<Budget>,
     id: u64,
-    /// The bytes of large requests that have arrived during their turns.
+    /// The bytes of large requests that have arrived.
     pub(super) received_bytes: AtomicU64,
+    /// The number of large requests that wait or are in progress.
+    pub(super) large_requests: AtomicUsize,
 }
 
 impl Account {
     pub(super) fn new(budget: Arc<Budget>, id: u64) -> Self {
-        Self { budget, id, received_bytes: AtomicU64::new(0) }
+        Self { budget, id, received_bytes: AtomicU64::new(0), large_requests: AtomicUsize::new(0) }
     }
 
     /// Returns whether calls wait for this stage.
@@ -33,7 +35,8 @@ impl Account {
 
     /// Returns the permission to send large requests before their turns, if one is free.
     pub(crate) fn try_become_eager(&self) -> Option<OwnedSemaphorePermit> {
-        let has_queue = self.budget.lane(Stage::Requests)?.waiting_calls() > 0;
+        let waiting = |stage| self.budget.lane(stage).map(Lane::waiting_calls);
+        let has_queue = waiting(Stage::RequestBodies)? + waiting(Stage::Requests)? > 0;
         Arc::clone(&self.budget.eager_connections).try_acquire_owned().ok().filter(|_| !has_queue)
     }
 
@@ -52,7 +55,7 @@ impl Account {
 }
 
 /// Bytes of the budget that a call holds or waits for, until this is dropped. Its owner must not
-/// wait for a slow client meanwhile.
+/// wait for a slow client meanwhile, except in [`Stage::RequestBodies`].
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,

@@ -25,6 +25,7 @@ pub(super) struct JsonValues {
     text: Vec<u8>,
     /// Number of bytes of `text` that the scanner has seen.
     scanned: usize,
+    received_bytes: usize,
     ended: bool,
 }
 
@@ -35,7 +36,16 @@ impl JsonValues {
         max_message_bytes: usize,
     ) -> Self {
         let (scanner, text) = (Scanner::new(), Vec::new());
-        Self { body, schema, max_message_bytes, scanner, text, scanned: 0, ended: false }
+        Self {
+            body,
+            schema,
+            max_message_bytes,
+            scanner,
+            text,
+            scanned: 0,
+            received_bytes: 0,
+            ended: false,
+        }
     }
 
     /// Returns the next message; `None` at the end of the body.
@@ -58,9 +68,9 @@ impl JsonValues {
         Poll::Ready(Some(Ok(Bytes::from(wire))))
     }
 
-    /// Returns how much of the next value has arrived.
+    /// Returns how much of the body has arrived.
     pub(super) fn received_bytes(&self) -> usize {
-        self.text.len()
+        self.received_bytes
     }
 
     /// Reads the beginning of the body. Returns its size if it is small, and otherwise that of the
@@ -78,11 +88,14 @@ impl JsonValues {
         max_bytes: &mut usize,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Status>> {
+        // A call that was refused has given up its room in the budget.
+        self.text = Vec::new();
         while !self.ended && *max_bytes > 0 {
             match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
                 Some(Ok(frame)) => {
                     let bytes = frame.data_ref().map_or(0, Bytes::len);
                     *max_bytes = max_bytes.saturating_sub(bytes);
+                    self.received_bytes += bytes;
                 }
                 Some(Err(_)) => return Poll::Ready(Err(invalid("unexpected EOF"))),
                 None => self.ended = true,
@@ -120,7 +133,11 @@ impl JsonValues {
     /// Adds the next part of the body to the text.
     fn poll_text(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
         match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
-            Some(Ok(frame)) => self.text.extend_from_slice(&frame.into_data().unwrap_or_default()),
+            Some(Ok(frame)) => {
+                let data = frame.into_data().unwrap_or_default();
+                self.received_bytes += data.len();
+                self.text.extend_from_slice(&data);
+            }
             Some(Err(_)) => return Poll::Ready(Err(invalid("unexpected EOF"))),
             None => self.ended = true,
         }

@@ -70,10 +70,15 @@ impl Server {
 
     /// Returns the sum of a metric of the budget over all kinds.
     fn metric(&self, name: &str) -> usize {
+        self.metric_of(name, |_| true)
+    }
+
+    fn metric_of(&self, name: &str, is_kind: impl Fn(&str) -> bool) -> usize {
         let families = self.member.services.node.metrics_registry().gather();
         let name = format!("pintle_budget_{name}");
         let family = families.iter().filter(|family| family.name() == name);
         let values = family.flat_map(|family| family.get_metric());
+        let values = values.filter(|it| it.get_label().iter().all(|kind| is_kind(kind.value())));
         values.map(|it| (it.get_gauge().get_value() + it.get_counter().get_value()) as usize).sum()
     }
 
@@ -84,6 +89,12 @@ impl Server {
     /// Waits until no call has a share or waits for one.
     async fn until_idle(&self) {
         until(|| self.metric("in_flight_bytes") + self.metric("waiting_calls") == 0).await;
+    }
+
+    /// Waits until no call waits, and stalled ones keep nothing but the room for their bodies.
+    async fn until_turns_are_free(&self) {
+        let turn_bytes = || self.metric_of("in_flight_bytes", |kind| kind != "request_bodies");
+        until(|| turn_bytes() + self.metric("waiting_calls") == 0).await;
     }
 
     /// Sends the beginning of an HTTP/1 request whose body has `padding` more bytes.
@@ -168,10 +179,10 @@ async fn list(client: &SendRequest<Bytes>) {
     assert_eq!(RangeResponse::decode(body.slice(5..)).expect("a valid reply").kvs.len(), ROWS);
 }
 
-/// Sends 100 kB of each of 20 large puts.
+/// Sends 100 kB of each of 8 large puts.
 async fn begin_puts(client: &SendRequest<Bytes>) -> Vec<(ResponseFuture, SendStream<Bytes>)> {
     let (start, mut calls) = (framed(&put("p", 900_000).encode_to_vec()).slice(..100_000), vec![]);
-    for _ in 0..20 {
+    for _ in 0..8 {
         let (response, mut body) = open_call(client, "Put", "identity").await;
         body.send_data(start.clone(), false).expect("the stream is open");
         calls.push((response, body));
@@ -318,7 +329,7 @@ async fn large_requests_wait_at_their_clients_and_small_ones_pass() {
 }
 
 #[tokio::test]
-async fn requests_that_are_not_sent_completely_lose_their_turns() {
+async fn requests_that_are_not_sent_completely_block_nobody_and_are_bounded() {
     let mut server = Server::new().await;
     let (mut clients, mut begun) = (Vec::new(), Vec::new());
     for host in [1, 1, 2, 3] {
@@ -330,13 +341,18 @@ async fn requests_that_are_not_sent_completely_lose_their_turns() {
     for client in &clients {
         unblocked(call(client, "Put", put("other", 900_000).encode_to_vec())).await;
     }
-    server.until_idle().await;
-    // The calls go on when the client does.
-    let rest = framed(&put("p", 900_000).encode_to_vec()).slice(100_000..);
-    for (response, mut body) in begun.into_iter().step_by(20) {
-        body.send_data(rest.clone(), true).expect("the stream is open");
-        assert_eq!(status(&finish(response).await.1), ("0", ""));
+    server.until_turns_are_free().await;
+    // The calls that have room go on when the client does.
+    let (rest, mut done) = (framed(&put("p", 900_000).encode_to_vec()).slice(100_000..), 0);
+    for (response, mut body) in begun {
+        // The stream of a refused call is closed.
+        let _ = body.send_data(rest.clone(), true);
+        match status(&finish(response).await.1) {
+            ("0", "") => done += 1,
+            other => assert_eq!(other, ("8", "etcdserver: too many requests")),
+        }
     }
+    assert!((8 * MIB..17 * MIB).contains(&(done * 900_000)), "{done}");
     server.stop().await;
 }
 
@@ -429,7 +445,7 @@ async fn stalled_clients_of_json_and_v2_delay_nobody() {
         assert_eq!(unblocked(reader.read_u8()).await.expect("the reply begins"), b'H');
         readers.push(reader);
     }
-    server.until_idle().await;
+    server.until_turns_are_free().await;
     // The last ones go first.
     for mut sender in senders.into_iter().rev().take(2) {
         unblocked(sender.write_all(&vec![b' '; 900_000])).await.expect("the server reads");

@@ -1,0 +1,124 @@
+use std::task::Waker;
+
+use super::*;
+use crate::budget::Budget;
+use crate::limits::ClientLimits;
+
+const MIB: usize = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(7);
+const READY: Poll<Result<(), Error>> = Poll::Ready(Ok(()));
+const REFUSED: Poll<Result<(), Error>> = Poll::Ready(Err(Error::TooManyRequests));
+/// The requests of 1 MiB for which [`budget`] has room.
+const ROOM: usize = 16;
+
+/// Returns the budget of a member with 128 MiB.
+fn budget() -> Arc<Budget> {
+    let limits = ClientLimits { memory_bytes: Some(4 * MIB), ..ClientLimits::default() };
+    Budget::new(&limits, TIMEOUT, &Default::default()).unwrap()
+}
+
+/// Returns requests of 1 MiB on one connection from the address `127.0.0.host`.
+fn requests(account: &Arc<Account>, host: u8, count: usize) -> Vec<RequestTurn> {
+    let client = Some(IpAddr::from([127, 0, 0, host]));
+    (0..count).flat_map(|_| RequestTurn::request(account, client, MIB)).collect()
+}
+
+/// Returns `count` requests on each of 18 connections from three hosts.
+fn burst(budget: &Arc<Budget>, count: usize) -> Vec<RequestTurn> {
+    (0..18).flat_map(|n| requests(&budget.open_account(), n % 3, count)).collect()
+}
+
+fn poll(turn: &mut RequestTurn, received_bytes: usize) -> Poll<Result<(), Error>> {
+    turn.poll_receive(&mut Context::from_waker(Waker::noop()), received_bytes)
+}
+
+/// Returns the number of calls that may send. None may fail.
+fn count_ready(turns: &mut [RequestTurn], received_bytes: usize) -> usize {
+    let polls = turns.iter_mut().map(|turn| poll(turn, received_bytes));
+    polls.filter(Poll::is_ready).inspect(|it| assert_eq!(*it, READY)).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_keep_their_turns_while_their_connection_makes_progress() {
+    let mut turns = requests(&budget().open_account(), 1, 5);
+    for step in 0..=200 {
+        assert_eq!(count_ready(&mut turns, step * 30_000), 3);
+        sleep(PROGRESS_INTERVAL / 5).await;
+    }
+    for _ in 0..2 {
+        sleep(PROGRESS_INTERVAL * 2).await;
+        count_ready(&mut turns, 6_000_000);
+    }
+    assert_eq!(count_ready(&mut turns, 6_000_000), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_times_out_only_if_the_queue_stands_still() {
+    let mut turns = requests(&budget().open_account(), 1, 5);
+    assert_eq!(count_ready(&mut turns, 0), 3);
+    turns.remove(0);
+    sleep(TIMEOUT * 2).await;
+    assert_eq!(poll(&mut turns[3], 0), Poll::Pending);
+    sleep(TIMEOUT * 2).await;
+    assert_eq!(poll(&mut turns[3], 0), Poll::Ready(Err(Error::Timeout)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_requests_are_bounded_and_never_fail_even_if_the_member_pauses() {
+    let mut turns = burst(&budget(), 20);
+    for step in 0..200 {
+        sleep(PROGRESS_INTERVAL * if step % 10 == 9 { 12 } else { 1 }).await;
+        assert!(count_ready(&mut turns, step / 2 * 100) <= ROOM, "{step}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_requests_of_several_hosts_leave_room_for_another_host() {
+    let budget = budget();
+    let mut slow = burst(&budget, 2);
+    for step in 0..20 {
+        sleep(PROGRESS_INTERVAL).await;
+        count_ready(&mut slow, step * 1000);
+    }
+    for _ in 0..100 {
+        assert_eq!(count_ready(&mut requests(&budget.open_account(), 9, 1), 0), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_requests_are_refused_only_while_others_wait_for_room() {
+    let mut turns = burst(&budget(), 3);
+    for interval in 0..100 {
+        turns.retain_mut(|turn| poll(turn, 0) != REFUSED);
+        assert!(interval > MAX_IDLE_INTERVALS || turns.len() == 54);
+        sleep(PROGRESS_INTERVAL).await;
+    }
+    assert!(turns.len() >= ROOM * 3 / 4);
+    assert_eq!(count_ready(&mut turns, 0), turns.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_calls_on_a_connection_do_not_hide_its_stopped_ones() {
+    let account = budget().open_account();
+    let (mut stopped, mut new) = (requests(&account, 1, ROOM * 3 / 4), Vec::new());
+    for interval in 0..20 {
+        stopped.retain_mut(|turn| poll(turn, 0) != REFUSED);
+        new.extend(requests(&account, 1, usize::from(interval % 4 == 0)));
+        count_ready(&mut new, SMALL_BYTES);
+        sleep(PROGRESS_INTERVAL).await;
+    }
+    assert_eq!(poll(&mut new[0], SMALL_BYTES), READY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_refuses_only_connections_with_many_calls() {
+    let budget = budget();
+    let (flood, mut queued) = (budget.open_account(), Vec::new());
+    for _ in 0..2000 {
+        queued.extend(requests(&flood, 1, 1));
+        queued.pop_if(|turn| poll(turn, 0) == REFUSED);
+    }
+    assert_eq!(queued.len(), ROOM * 3 / 4 + 2 * ROOM * MIB / SMALL_BYTES);
+    let mut others = requests(&budget.open_account(), 1, ALWAYS_QUEUED_CALLS);
+    assert!(others.iter_mut().all(|turn| poll(turn, 0) != REFUSED));
+}
