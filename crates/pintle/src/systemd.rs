@@ -49,9 +49,15 @@ async fn while_busy(mut count: impl FnMut() -> u64, mut extend: impl FnMut()) ->
 
 /// Returns the bytes that this process has read and written; 0 if the kernel does not count them.
 fn transferred_bytes() -> u64 {
-    let text = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
-    let counts = text.lines().filter_map(|line| line.split_once("char: "));
-    counts.filter_map(|(_, bytes)| bytes.parse::<u64>().ok()).sum()
+    sum_transfers(&std::fs::read_to_string("/proc/self/io").unwrap_or_default())
+}
+
+/// Adds up the writes and the reads from a disk. Reads from the kernel's cache are left out,
+/// because a member that waits can read the same files for ever, such as its `--initial-backup`.
+fn sum_transfers(counters: &str) -> u64 {
+    let counters = counters.lines().filter_map(|line| line.split_once(": "));
+    let transfers = counters.filter(|(name, _)| matches!(*name, "wchar" | "read_bytes"));
+    transfers.filter_map(|(_, bytes)| bytes.parse::<u64>().ok()).sum()
 }
 
 /// Sends a message, unless the process is no service of the type `notify`.
@@ -83,6 +89,11 @@ mod tests {
         let start = while_busy(count, || extensions += 1);
         assert!(tokio::time::timeout(PROGRESS_INTERVAL * 100, start).await.is_err());
         assert_eq!(extensions, 2);
+    }
+
+    #[test]
+    fn reads_from_the_cache_are_no_progress() {
+        assert_eq!(sum_transfers("rchar: 9000\nwchar: 20\nread_bytes: 1\nwrite_bytes: 300\n"), 21);
     }
 
     #[test]
