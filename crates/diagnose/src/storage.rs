@@ -7,7 +7,7 @@ use pintle_print::finding::Finding;
 use pintle_proto::etcdserverpb::{AlarmType, StatusResponse};
 
 use crate::members::rounded;
-use crate::{Cluster, EndpointState, remedies};
+use crate::{Cluster, EndpointState, Metrics, remedies};
 
 /// Disks on which more than 1% of the operations take longer are slow. These are buckets of the
 /// histograms; etcd recommends 10 ms for the log and 25 ms for the db file.
@@ -93,13 +93,27 @@ fn disk(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Finding>) {
         ("commits to the db file", COMMITS, max_commit_time),
     ] {
         if let Some(time) = state.metrics.slowest_percent(histogram).filter(|time| *time > limit) {
-            let title = cluster.title(state);
-            let text =
-                format!("{title} has a slow disk: 1% of the {what} take up to {}", rounded(time));
-            let remedy = "give the data directory an SSD of its own, or the member priority: \
-                          ionice -c2 -n0 -p PID";
-            findings.push(Finding::warning(text, remedy));
+            let delays = format!("1% of the {what} take up to {}", rounded(time));
+            let count = state.metrics.value(&format!("{histogram}_count")).unwrap_or_default();
+            let slow_seconds = count / 100.0 * limit.as_secs_f64();
+            findings.push(slow_disk(&cluster.title(state), &state.metrics, &delays, slow_seconds));
         }
+    }
+}
+
+/// Names the CPU quota too if its pauses are long enough to explain the slowest calls of the disk.
+fn slow_disk(title: &str, metrics: &Metrics, delays: &str, slow_seconds: f64) -> Finding {
+    let remedy =
+        "give the data directory an SSD of its own, or the member priority: ionice -c2 -n0 -p PID";
+    match metrics.value("pintle_cpu_throttled_seconds_total").filter(|it| *it > slow_seconds) {
+        Some(seconds) => Finding::warning(
+            format!(
+                "{title} has too little CPU or a slow disk: its CPU quota has paused it for \
+                 {seconds:.1} s, and {delays}"
+            ),
+            format!("raise its CPU limit. If the delays remain, {remedy}"),
+        ),
+        None => Finding::warning(format!("{title} has a slow disk: {delays}"), remedy),
     }
 }
 

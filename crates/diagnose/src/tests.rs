@@ -220,6 +220,19 @@ fn finds_full_and_slow_disks() {
 }
 
 #[test]
+fn a_cpu_quota_is_named_if_it_can_explain_slow_syncs() {
+    for (paused_seconds, words) in [(0.01, "has a slow disk"), (3.0, "has paused it for 3.0 s")] {
+        let mut endpoints = healthy();
+        endpoints[1].metrics = Metrics::parse(&format!(
+            "etcd_disk_wal_fsync_duration_seconds_bucket{{le=\"0.128\"}} 1000\n\
+             etcd_disk_wal_fsync_duration_seconds_count 1000\n\
+             pintle_cpu_throttled_seconds_total {paused_seconds}\n"
+        ));
+        assert!(problems(endpoints).iter().any(|it| it.text.contains(words)), "{words}");
+    }
+}
+
+#[test]
 fn the_larger_commits_of_pintle_may_take_longer_than_those_of_etcd() {
     for (server, seconds, warnings) in
         [("etcd", 0.064, 1), ("pintle", 0.064, 0), ("pintle", 0.512, 1)]

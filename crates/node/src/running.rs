@@ -178,7 +178,7 @@ impl Running {
         tokio::join!(
             monitor::watch_stalls(driver, protections.disk_stall_timeout),
             monitor::watch_space(driver, &self.options),
-            driver.context.cpu_throttling.watch(),
+            driver.context.cpu_throttling.watch(&driver.context.metrics.cpu_throttled_seconds),
             monitor::answer_questions(driver),
         );
     }

@@ -4,6 +4,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use pintle_env::CpuQuota;
+use prometheus::Counter;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const CAUSE: &str = "the CPU quota has paused the member; raise the CPU limit of its container, or \
@@ -18,14 +19,14 @@ pub(crate) struct CpuThrottling {
 }
 
 impl CpuThrottling {
-    /// Takes samples for ever. Returns at once if there is no quota.
-    pub(crate) async fn watch(&self) {
+    /// Takes samples for ever, and counts the paused seconds. Returns at once if there is no quota.
+    pub(crate) async fn watch(&self, paused_seconds: &Counter) {
         let Some(quota) = CpuQuota::find() else { return };
         *self.samples() = [quota.throttled_time(); 2];
         let quota = self.quota.get_or_init(|| quota);
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
-            self.record(quota.throttled_time());
+            paused_seconds.inc_by(self.record(quota.throttled_time()).as_secs_f64());
         }
     }
 
@@ -34,9 +35,11 @@ impl CpuThrottling {
         self.explains(delay, self.quota.get()?.throttled_time()).then_some(CAUSE)
     }
 
-    fn record(&self, total: Duration) {
+    /// Returns the paused time since the last sample.
+    fn record(&self, total: Duration) -> Duration {
         let mut samples = self.samples();
         *samples = [samples[1], total];
+        total.saturating_sub(samples[0])
     }
 
     fn explains(&self, delay: Duration, total: Duration) -> bool {
@@ -56,10 +59,10 @@ mod tests {
     fn only_recent_pauses_of_a_similar_length_explain_a_delay() {
         let (throttling, ms) = (CpuThrottling::default(), Duration::from_millis);
         assert_eq!(throttling.cause_of(ms(200)), None);
-        throttling.record(ms(160));
+        assert_eq!(throttling.record(ms(160)), ms(160));
         assert!(throttling.explains(ms(200), ms(160)));
         assert!(!throttling.explains(ms(2000), ms(160)));
-        throttling.record(ms(160));
+        assert_eq!(throttling.record(ms(160)), ms(0));
         assert!(!throttling.explains(ms(200), ms(160)));
     }
 }

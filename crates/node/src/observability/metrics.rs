@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 use pintle_state::MemberId;
 use prometheus::core::Collector;
 use prometheus::{
-    Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
-    Opts, Registry, exponential_buckets,
+    Counter, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
+    IntGaugeVec, Opts, Registry, exponential_buckets,
 };
 
 use crate::observability::request_metrics::RequestDurations;
@@ -66,6 +66,7 @@ metrics! {
     catch_up_entries: IntCounter = IntCounter::new("pintle_server_catch_up_entries_total", "The total number of entries that were read from the log on disk for members that are behind.");
     disk_stalled: IntGauge = IntGauge::new("pintle_disk_stalled", "Whether or not a disk operation in progress has exceeded --disk-stall-timeout. 1 if so, 0 otherwise.");
     disk_available_bytes: IntGauge = IntGauge::new("pintle_disk_available_bytes", "The free space on the disk of the data directory, or on that of the log if it is tighter there.");
+    cpu_throttled_seconds: Counter = Counter::new("pintle_cpu_throttled_seconds_total", "The time for which a CPU quota has paused the control group of this member since its start.");
     disk_space_low: IntGauge = IntGauge::new("pintle_disk_space_low", "Whether or not a disk of this member is nearly full. 1 if so, 0 otherwise.");
     moves_clients: IntGauge = IntGauge::new("pintle_server_moving_clients", "Whether or not this member sends gRPC clients to other members. 1 if so, 0 otherwise.");
     has_leader: IntGauge = IntGauge::new("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.");

@@ -92,6 +92,7 @@ impl RaftLoop {
                 "transferee-member-id" = %to,
                 "local-sync-duration" = ?slow.own,
                 "quorum-sync-duration" = ?slow.others,
+                cause = self.context.cpu_throttling.cause_of(slow.own),
                 "transferring leadership because the log is much slower than those of other members"
             ),
             Reason::StalledDisk => tracing::warn!(

@@ -30,6 +30,7 @@ const ADDED_FAMILIES: &[&str] = &[
     "pintle_budget_waiting_bytes",
     "pintle_budget_waiting_calls",
     "pintle_build_info",
+    "pintle_cpu_throttled_seconds_total",
     "pintle_disk_available_bytes",
     "pintle_disk_pending_sync_milliseconds",
     "pintle_disk_space_low",
