@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pintle_proto::etcdserverpb::{
-    AuthenticateRequest, AuthenticateResponse, RangeRequest, RangeResponse,
+    AuthStatusRequest, AuthenticateRequest, AuthenticateResponse, RangeRequest, RangeResponse,
+    StatusRequest,
 };
 use pintle_proto::rpc::Method;
-use pintle_proto::{Message, Rpc};
+use pintle_proto::{Code, Message, Rpc};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -154,6 +155,29 @@ impl ClusterClient {
     /// Reads one key with a linearizable read.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<RangeResponse, Error> {
         self.read(&RangeRequest { key: key.into(), ..RangeRequest::default() }).await
+    }
+
+    /// Returns whether authentication is enabled; `None` if the member is too old to tell.
+    ///
+    /// etcd 3.5 writes the call `AuthStatus` to the log, where it crashes members of etcd 3.4 at
+    /// each start. So it is asked to log in a user without a name instead, which it always refuses.
+    pub async fn is_auth_enabled(&self) -> Result<Option<bool>, Error> {
+        let version = match self.read(&StatusRequest {}).await {
+            Err(Error::Status { code: Code::PermissionDenied, .. }) => return Ok(Some(true)),
+            Err(error) if error.needs_new_token() => return Ok(Some(true)),
+            status => status?.version,
+        };
+        match version.split('.').nth(1) {
+            Some("2" | "3" | "4") => Ok(None),
+            Some("5") => match self.read(&AuthenticateRequest::default()).await {
+                Err(Error::Status { message, .. }) if message == Error::AUTH_NOT_ENABLED => {
+                    Ok(Some(false))
+                }
+                Ok(_) | Err(Error::Status { code: Code::InvalidArgument, .. }) => Ok(Some(true)),
+                Err(error) => Err(error),
+            },
+            _ => Ok(Some(self.read(&AuthStatusRequest {}).await?.enabled)),
+        }
     }
 
     /// Makes a call that changes nothing, and repeats it if a connection breaks.

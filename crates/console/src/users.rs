@@ -4,8 +4,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pintle_proto::authpb::Permission;
 use pintle_proto::authpb::permission::Type;
 use pintle_proto::etcdserverpb::{
-    AuthRoleGetRequest, AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest,
-    AuthUserListRequest,
+    AuthRoleGetRequest, AuthRoleListRequest, AuthUserGetRequest, AuthUserListRequest,
 };
 use serde_json::{Value, json};
 
@@ -28,8 +27,7 @@ pub(crate) async fn list(session: &Session<'_>) -> Result<Value, Error> {
             }
             Err(error) => return Err(error),
         };
-    // etcd 3.4 does not tell.
-    let is_enabled = client.read(&AuthStatusRequest {}).await.ok().map(|status| status.enabled);
+    let is_enabled = client.is_auth_enabled().await.ok().flatten();
     let users = stream::iter(user_names).map(|name| async move {
         Ok::<_, Error>(json!({ "name": name, "roles": roles_of(session, name.clone()).await? }))
     });

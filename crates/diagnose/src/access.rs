@@ -10,6 +10,7 @@ use pintle_proto::etcdserverpb::{
 
 use crate::Cluster;
 use crate::probe::NOT_ALLOWED;
+use crate::versions::Version;
 
 /// The number of users whose roles are read.
 const MAX_USERS: usize = 200;
@@ -34,11 +35,15 @@ impl Access {
     }
 }
 
-/// Reads users and roles.
-pub(crate) async fn examine(client: &ClusterClient) -> Option<Access> {
-    let status = client.read(&AuthStatusRequest {});
-    let is_enabled = match status.await {
-        Ok(status) => Some(status.enabled),
+/// Reads users and roles, in a cluster of this version.
+pub(crate) async fn examine(client: &ClusterClient, version: Option<Version>) -> Option<Access> {
+    let is_enabled = match version >= Some(Version(3, 5)) {
+        // The call is safe then, and leaves no failed login in the log of etcd 3.5.
+        true => client.read(&AuthStatusRequest {}).await.map(|status| Some(status.enabled)),
+        false => client.is_auth_enabled().await,
+    };
+    let is_enabled = match is_enabled {
+        Ok(is_enabled) => is_enabled,
         Err(pintle_client::Error::Status { code, .. }) if NOT_ALLOWED.contains(&code) => Some(true),
         Err(_) => None,
     };

@@ -259,7 +259,8 @@ async fn add_shared_state(cluster: &mut Cluster, client: &ClusterClient, with_ke
     let leases = client.read(&lease_request);
     let keys =
         async { if with_keys { key_usage::examine(client, has_pintle).await } else { None } };
-    let (leases, access, keys) = tokio::join!(leases, access::examine(client), keys);
+    let access = access::examine(client, cluster.version());
+    let (leases, access, keys) = tokio::join!(leases, access, keys);
     cluster.lease_count = leases.ok().map(|reply| reply.leases.len());
     cluster.access = access;
     cluster.key_usage = keys;

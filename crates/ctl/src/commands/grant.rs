@@ -9,8 +9,7 @@ use pintle_proto::authpb::permission::Type;
 use pintle_proto::authpb::{Permission, UserAddOptions};
 use pintle_proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
-    AuthStatusRequest, AuthUserAddRequest, AuthUserGetRequest, AuthUserGrantRoleRequest,
-    AuthUserListRequest,
+    AuthUserAddRequest, AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest,
 };
 use pintle_proto::key_range::with_prefix;
 
@@ -79,8 +78,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
             "Warning: without a slash at its end, the prefix also covers keys like {other}."
         ))?;
     }
-    // etcd 3.4 does not have this call.
-    if client.read(&AuthStatusRequest {}).await.is_ok_and(|status| !status.enabled) {
+    if matches!(client.is_auth_enabled().await, Ok(Some(false))) {
         context.write_error_line(
             "Warning: authentication is off, so every client may still do everything. To turn it \
              on, see `pintle help auth enable`.",
