@@ -349,8 +349,12 @@ mod tests {
     use super::{Login, OLD_AUTH_REVISION};
     use crate::{Error, User};
 
-    const TOKEN_ERRORS: [&str; 3] =
-        [OLD_AUTH_REVISION, "etcdserver: invalid auth token", "etcdserver: user name is empty"];
+    const TOKEN_ERRORS: [&str; 4] = [
+        OLD_AUTH_REVISION,
+        "auth: invalid auth token",
+        "etcdserver: invalid auth token",
+        "etcdserver: user name is empty",
+    ];
 
     #[test]
     fn calls_are_repeated_if_a_new_token_may_help() {

@@ -86,7 +86,9 @@ impl Error {
 
     /// Returns true if the call was not executed, and may succeed after a new authentication.
     pub fn needs_new_token(&self) -> bool {
-        const MESSAGES: [&str; 3] = [
+        const MESSAGES: [&str; 4] = [
+            // From the maintenance calls of etcd 3.4, and of 3.5 before 3.5.28.
+            "auth: invalid auth token",
             "etcdserver: revision of auth store is old",
             "etcdserver: invalid auth token",
             "etcdserver: user name is empty",
