@@ -91,6 +91,10 @@ impl Printable for RehearsalReport {
             format!("Compared: with {}, at log index {}", self.compared_with, self.etcd_index),
             format!("Replayed: from log index {first} to {last}, and revision {from} to {to}"),
         ];
+        if last < self.etcd_index {
+            let missing = self.etcd_index - last;
+            lines.push(format!("Left out: the last {missing} entries, which the log files lack"));
+        }
         lines.extend(self.entries.iter().map(|(kind, count)| format!("{count:>18} {kind}")));
         let (open, replay) = (self.open_time.as_secs_f64(), self.replay_time.as_secs_f64());
         let (memory, etcd_memory) = (size(self.memory_bytes.0), size(self.memory_bytes.1));

@@ -71,6 +71,12 @@ pub enum RehearsalError {
         /// The error that shows the gap.
         source: pintle_wal::Error,
     },
+    /// The log of a stopped member ends at the first index, and its db file has the second one.
+    #[error(
+        "the log ends at index {0}, but the db file has index {1}: its newest file is missing, or \
+         it was copied earlier. Copy the whole data directory while etcd is stopped"
+    )]
+    LogEndsEarly(u64, u64),
     /// The log has another cluster id than the member with this name.
     #[error("the log belongs to another cluster than {0}: check --wal-dir and --endpoints")]
     ForeignLog(String),

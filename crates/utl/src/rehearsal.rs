@@ -49,6 +49,11 @@ pub fn run(
     // The log comes first, since etcd may purge its files while the snapshot is copied.
     announce(format!("Reading the log after index {first_index}."));
     let entries = committed_entries(&read_log(wal_dir, first_index, facts)?, facts);
+    let last_index = first_index + entries.count();
+    // A running member may have gone on since its log was copied.
+    if facts.term.is_none() && last_index < facts.applied_index {
+        return Err(RehearsalError::LogEndsEarly(last_index, facts.applied_index).into());
+    }
     let scratch = ScratchFile::copy_of(snapshot, announce)?;
     let clock = RealClock::new();
     let begun = clock.now();
@@ -60,7 +65,7 @@ pub fn run(
     let verdict = comparison::compare(&mut replica, etcd, announce)?;
     Ok(RehearsalReport {
         compared_with: facts.name.clone(),
-        indexes: (first_index, first_index + entries.count()),
+        indexes: (first_index, last_index),
         revisions: (replica.first_revision, replica.reader().current_revision()),
         etcd_index: facts.applied_index,
         entries: kinds,

@@ -130,7 +130,13 @@ fn copies_work_after_etcd_has_moved_on_and_wrong_files_are_named() {
     copy_log(&cluster);
     write(&cluster, "c");
     compact(&cluster, first);
-    assert_output(&rehearse(&cluster, &["--wal-dir=copy"]), 0, "cover 1 of the 2 ");
+    let output = rehearse(&cluster, &["--wal-dir=copy"]);
+    assert_output(&output, 0, "cover 1 of the 2 ");
+    assert_output(&output, 0, "which the log files lack");
+    cluster.stop(0).unwrap();
+    let data_dir = format!("--data-dir={}", cluster.member(0).data_dir().display());
+    assert_output(&rehearse(&cluster, &["--wal-dir=copy", &data_dir]), 1, "newest file is missing");
+    cluster.restart(0).unwrap();
 
     let mut bytes = std::fs::read(dir.join("before.db")).unwrap();
     while let Some(at) = bytes.windows(7).position(|it| it == b"planted") {
