@@ -52,6 +52,12 @@ impl Authority {
         self.info.not_after < now_seconds()
     }
 
+    /// Returns the time at which its own certificate was made.
+    pub(super) fn signed_at(&self) -> jiff::Timestamp {
+        let seconds = self.info.not_after - (DAY * AUTHORITY_DAYS).as_secs().cast_signed();
+        jiff::Timestamp::from_second(seconds).unwrap_or_default()
+    }
+
     /// Returns a new certificate of the authority, unless it outlasts what it issues today. Name
     /// and key stay the same, so all its certificates stay valid.
     pub(super) fn prolonged(&self) -> Result<Option<String>, Error> {

@@ -67,7 +67,7 @@ fn show_dates(context: &mut Context) -> Result<(), Error> {
             if end < now { "expired".to_owned() } else { ((end - now) / (24 * 3600)).to_string() };
         context.write_line(format_args!("{date}  {days:>9}  {}", path.display()))?;
     }
-    if folder.register.rotation.is_some() {
+    if folder.register.rotation.is_some() || folder.path.join(rotate::NEXT).exists() {
         let command = format!("pintle cert rotate {}", folder.word());
         context.write_error_line(format_args!("Warning: a rotation is not finished: {command}"))?;
     }

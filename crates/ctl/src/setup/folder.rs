@@ -31,8 +31,8 @@ pub(super) const PEER_CA: &str = "peer-ca.crt";
 pub(super) const BACKUP_KEY: &str = "authority/backup.key";
 pub(super) const CONFIG: &str = "etcd.conf.yml";
 pub(super) const REVOCATION_LIST: &str = "pki/revoked.crl";
-/// A random line for each revocation and each step of a rotation. A host takes no files from a
-/// copy of the folder that lacks one of its lines.
+/// A random line for each renewal, move and revocation, and for each step of a rotation. A host
+/// takes no files from a copy of the folder that lacks one of its lines.
 pub(super) const CHANGES: &str = "pki/changes";
 
 pub(super) struct Folder {
@@ -326,7 +326,14 @@ impl Folder {
     pub(super) fn hosts(&self) -> Result<Vec<Host>, Error> {
         let mut hosts = Vec::new();
         for name in directories(&self.path.join("hosts"))? {
-            let info = read_certificate(&self.host_dir(&name).join("pki/peer.crt"))?;
+            let dir = self.host_dir(&name);
+            let info = read_certificate(&dir.join("pki/peer.crt")).map_err(|error| {
+                let (problem, dir) = (error.text, dir.display());
+                Error::failed(format!(
+                    "{problem}. Copy /etc/etcd of that host to {dir}. If the host is gone for \
+                     good, delete that directory"
+                ))
+            })?;
             let address = addresses(&info).into_iter().next().unwrap_or_default();
             // Both go into printed commands, and the files may come from a host.
             hosts.push(Host::parse(&format!("{name}={address}"), &[])?);

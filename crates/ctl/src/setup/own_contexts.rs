@@ -111,11 +111,25 @@ pub(super) fn add_if_missing(
 ) -> Result<(), Error> {
     let mut contexts = Contexts::read(context)?;
     let name = folder.path.canonicalize()?.file_name().unwrap_or_default().display().to_string();
-    if let Some(stored) = contexts.contexts.get(&name) {
+    let hosts = folder.hosts()?;
+    if let Some(stored) = contexts.contexts.get(&name).filter(|it| !is_of_lost_folder(it, &hosts)) {
         let lost = client_of(stored, folder).filter(|client| !folder.client_dir(client).exists());
         return change_client(context, folder, admin, |client| Some(client) == lost.as_deref());
     }
-    contexts.contexts.insert(name.clone(), settings(&folder.client_dir(admin), &folder.hosts()?)?);
+    let stored = contexts.contexts.entry(name.clone()).or_default();
+    stored.extend(settings(&folder.client_dir(admin), &hosts)?);
     contexts.write()?;
-    context.write_line(format_args!("The new context {name} has the certificate of {admin}."))
+    context.write_line(format_args!(
+        "The context {name} now has the certificate of {admin}. To select it, run `pintle context \
+         use {}`.",
+        shell_word(Path::new(&name))
+    ))
+}
+
+/// Returns whether a context has an endpoint of these hosts, and a certificate that is gone.
+fn is_of_lost_folder(settings: &Settings, hosts: &[Host]) -> bool {
+    let text = |flag| settings.get(flag).map(text_of).unwrap_or_default();
+    let endpoints = split_endpoints(&[text("endpoints")]);
+    let is_of_hosts = hosts.iter().any(|host| endpoints.contains(&host.client_url()));
+    is_of_hosts && settings.contains_key("cert") && !Path::new(&text("cert")).exists()
 }

@@ -40,6 +40,11 @@ pub(super) fn send(folder: &Folder, hosts: &[Host], files: &str) -> Result<Strin
     Ok(format!("     {UNPACK}\n{lines}"))
 }
 
+/// Returns the last step after each change that [`Folder::note_change`] records.
+pub(super) fn update_copy(folder: &Folder) -> String {
+    format!("Update your copy of {}. The hosts now refuse an older one.", folder.word())
+}
+
 /// Returns the step with which a member that loses its data later finds all of these hosts.
 pub(super) fn update_join(hosts: &[Host]) -> String {
     let peers = list(hosts, Host::peer_url);

@@ -56,7 +56,9 @@ fn certify(folder: &mut Folder, host: &Host) -> Result<(), Error> {
             folder.authority(file.authority)?.sign(&key, &name, host.certified_addresses())?,
         ));
     }
-    folder.store(&signed)
+    folder.store(&signed)?;
+    // An earlier copy could not revoke the new certificates.
+    folder.note_change()
 }
 
 /// Replaces the address in the URLs of the ports 2379 to 2381.
@@ -100,6 +102,7 @@ fn describe_steps(
     let [first, second] = if hosts.len() > 1 { [update, restart] } else { [restart, update] };
     Ok(format!(
         "Finish these steps before you move another host.\n\n1. {first}\n\n2. {second}\n\n\
-         3. Give your applications, administrators and monitoring the new address."
+         3. Give your applications, administrators and monitoring the new address.\n\n4. {}",
+        steps::update_copy(folder)
     ))
 }

@@ -37,6 +37,8 @@ fn run(context: &mut Context) -> Result<(), Error> {
         renewed.push((file, text));
     }
     folder.store(&renewed)?;
+    // An earlier copy could not revoke the new certificates.
+    folder.note_change()?;
     // The keys go too, since a host may not have those of a rotation yet.
     let (note, files) = match folder.register.has_prolonged_authority {
         true => (
@@ -47,9 +49,10 @@ fn run(context: &mut Context) -> Result<(), Error> {
     };
     context.write_line(format_args!(
         "Renewed {} certificates for a year. Give each application its new client.crt.{note}\n\
-         The members take theirs without a restart:\n{}",
+         The members take theirs without a restart:\n{}\n{}",
         renewed.len(),
-        steps::send(&folder, &folder.hosts()?, &files)?
+        steps::send(&folder, &folder.hosts()?, &files)?,
+        steps::update_copy(&folder)
     ))
 }
 

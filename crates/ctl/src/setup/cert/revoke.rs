@@ -21,6 +21,9 @@ use crate::{Context, Error};
 pub(super) const COMMAND: Command = Command {
     usage: "revoke <dir> <name>",
     short: "Withdraws the certificates of a host or a client, and prints the steps",
+    long: "Withdraws all certificates of a host or a client, and prints the steps.\n\
+           With revoked/NAME, it withdraws nothing, but tries the revoked keys of that name at \
+           each host.\nIt then exits with 1 unless all hosts refuse them.",
     run: Some(|context| Box::pin(run(context))),
     is_newer: true,
     ..Command::EMPTY
@@ -33,6 +36,9 @@ const ADD_KEYS: &str = r#"ADD_KEYS='cd /etc/etcd/pki && umask 077 &&
 
 async fn run(context: &mut Context) -> Result<(), Error> {
     let (mut folder, name) = open(context, "revoke DIR NAME")?;
+    if let Some(name) = name.strip_prefix("revoked/") {
+        return check(context, &folder, name).await;
+    }
     let (holder, hosts) = (find(&folder, name.trim_end_matches('/'))?, folder.hosts()?);
     if folder.register.is_complete {
         // Without it, there would be no list.
@@ -41,6 +47,9 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let dir = folder.path.join(holder.dir());
     let mut state = format!("The keys of {} work until you have taken these steps.", holder.name);
     if dir.exists() || !folder.register.is_revoked(&holder) {
+        if !revoked_keys(&folder, &holder.name)?.is_empty() {
+            state += " These are the keys that it got after its earlier revocation.";
+        }
         match holder.kind {
             Kind::Host => {
                 check_quorum_remains(&folder, &holder.name).await?;
@@ -50,8 +59,9 @@ async fn run(context: &mut Context) -> Result<(), Error> {
             Kind::Client | Kind::Gateway => {}
         }
         withdraw(&mut folder, &holder, &dir)?;
-    } else if let Some(result) = try_revoked_keys(&folder, &holder).await? {
-        state = result;
+    } else if !revoked_keys(&folder, &holder.name)?.is_empty() {
+        let (Ok(result) | Err(result)) = try_revoked_keys(&folder, &holder.name).await?;
+        state = format!("{result}. Take those of these steps that are still open.");
     }
     if folder.register.is_complete {
         folder.write_revocation_lists()?;
@@ -85,16 +95,33 @@ fn find(folder: &Folder, name: &str) -> Result<Holder, Error> {
     Ok(holder.clone())
 }
 
-/// Returns a sentence about the hosts that refuse the keys in the directory `revoked`, if any are
-/// left there.
-async fn try_revoked_keys(folder: &Folder, holder: &Holder) -> Result<Option<String>, Error> {
-    let (revoked, name) = (folder.path.join("revoked"), &holder.name);
+/// Tries the revoked keys of a name, which may have new keys by now.
+async fn check(context: &mut Context, folder: &Folder, name: &str) -> Result<(), Error> {
+    if revoked_keys(folder, name)?.is_empty() {
+        let dir = folder.word();
+        return Err(Error::failed(format!("{dir}/revoked has no key with the name {name:?}")));
+    }
+    let result = try_revoked_keys(folder, name).await?.map_err(Error::failed)?;
+    context.write_line(format_args!("{result}."))
+}
+
+/// Returns the certificates for clients that have this name, and a key in the directory `revoked`.
+fn revoked_keys(folder: &Folder, name: &str) -> Result<Vec<CertificateFile>, Error> {
+    let (revoked, mut files) = (folder.path.join("revoked"), Vec::new());
     let mut dirs = directories(&revoked)?;
     dirs.retain(|dir| dir.rsplit_once('-').is_some_and(|(own, _)| own == name));
-    let files = dirs.iter().flat_map(|dir| CertificateFile::all_of(holder, &revoked.join(dir)));
-    let has_key = |file: &CertificateFile| file.path.with_extension("key").exists();
-    let files: Vec<_> = files.filter(|file| !file.is_for_server() && has_key(file)).collect();
-    let mut open = Vec::new();
+    for dir in dirs {
+        for kind in [Kind::Host, Kind::Client] {
+            files.extend(CertificateFile::all_of(&Holder::new(kind, name), &revoked.join(&dir)));
+        }
+    }
+    files.retain(|file| !file.is_for_server() && file.path.with_extension("key").exists());
+    Ok(files)
+}
+
+/// Returns a sentence about the hosts, which is `Ok` if all refuse the revoked keys of a name.
+async fn try_revoked_keys(folder: &Folder, name: &str) -> Result<Result<String, String>, Error> {
+    let (files, mut open) = (revoked_keys(folder, name)?, Vec::new());
     for host in folder.hosts()? {
         for file in &files {
             if !cluster::refuses(&file.path, &host.client_url()).await? {
@@ -103,10 +130,10 @@ async fn try_revoked_keys(folder: &Folder, holder: &Holder) -> Result<Option<Str
             }
         }
     }
-    Ok((!files.is_empty()).then(|| match open.is_empty() {
-        true => format!("Every host refuses the keys of {name}. These were the steps."),
-        false => format!("These hosts accept {name}, or do not answer: {}.", open.join(", ")),
-    }))
+    Ok(match open.is_empty() {
+        true => Ok(format!("Every host refuses the revoked keys of {name}")),
+        false => Err(format!("These hosts accept {name}, or do not answer: {}", open.join(", "))),
+    })
 }
 
 /// The list cuts a host off. Without a quorum, the others could not even remove it then.
@@ -185,7 +212,7 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
     all.push(match folder.register.is_complete {
         true => format!(
             "Give each host the new list. Its member needs no restart:\n{}\n   \
-             Then repeat `pintle cert revoke`, which tries the revoked key at each host.",
+             Then try the revoked key at each host with `pintle cert revoke {dir} revoked/{name}`.",
             steps::send(folder, &hosts, REVOCATION_LIST)?
         ),
         false => format!(
@@ -215,7 +242,7 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
             "The user {name} keeps its roles. To end them, run `{pintle} user delete {name}`."
         ));
     }
-    all.push(format!("Update your copy of {dir}. The hosts now refuse an older one."));
+    all.push(steps::update_copy(folder));
     Ok(all)
 }
 

@@ -44,7 +44,7 @@ pub(super) const COMMAND: Command = Command {
 };
 
 /// The place of the new authorities until the hosts trust them. All other commands work meanwhile.
-const NEXT: &str = "authority/next";
+pub(super) const NEXT: &str = "authority/next";
 /// A revoked certificate, which shows whether a member obeys the list.
 const PROBE: &str = "revoked/.probe";
 /// The lines that the config file of an older folder lacks.
@@ -59,13 +59,18 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     if step.is_none() && !next.exists() {
         check_names_are_free(&folder)?;
         folder.merge_backup_keys(Vec::new())?;
-        create_whole(&next, create_authorities)?;
-        add_trust(&folder)?;
+        create_next_authorities(&folder)?;
         context
             .write_line("This begins a new rotation. The old keys are accepted until step 4.")?;
         return print_step(context, &folder, None);
     }
-    if let Some((unfinished, problems)) = find_unfinished(context, &folder).await? {
+    let ports = examine_ports(&folder).await?;
+    if let Some((unfinished, problems)) = find_unfinished(context, &folder, &ports).await? {
+        if step.is_none() && !ports.iter().any(Port::trusts_new_authority) {
+            // The rotation may have begun by mistake, and the folder may have leaked since.
+            std::fs::remove_dir_all(&next).map_err(at(&next))?;
+            create_next_authorities(&folder)?;
+        }
         print_step(context, &folder, unfinished)?;
         return Err(Error::failed(format!("this step is not done:\n  {}", problems.join("\n  "))));
     }
@@ -81,7 +86,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         std::fs::remove_dir_all(&next).map_err(at(&next))?;
     }
     if step.is_none() {
-        check_members(&folder).await?;
+        check_members(context, &folder).await?;
     }
     print_step(context, &folder, folder.register.rotation)
 }
@@ -99,6 +104,13 @@ fn check_names_are_free(folder: &Folder) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+fn create_next_authorities(folder: &Folder) -> Result<(), Error> {
+    create_whole(&folder.path.join(NEXT), create_authorities)?;
+    add_trust(folder)?;
+    // An earlier copy would send the hosts files without these authorities.
+    folder.note_change()
 }
 
 fn new_authority_path(folder: &Folder, name: &str) -> PathBuf {
@@ -123,6 +135,12 @@ struct Port {
     certificate: CertificateInfo,
     /// The name of its new authority.
     authority: Vec<u8>,
+}
+
+impl Port {
+    fn trusts_new_authority(&self) -> bool {
+        self.offer.authorities.contains(&self.authority)
+    }
 }
 
 async fn examine_ports(folder: &Folder) -> Result<Vec<Port>, Error> {
@@ -153,13 +171,14 @@ async fn examine_ports(folder: &Folder) -> Result<Vec<Port>, Error> {
 async fn find_unfinished(
     context: &Context,
     folder: &Folder,
+    ports: &[Port],
 ) -> Result<Option<(Option<Rotation>, Vec<String>)>, Error> {
-    let (step, ports) = (folder.register.rotation, examine_ports(folder).await?);
+    let step = folder.register.rotation;
     let find = |is_wrong: fn(&Port) -> bool, text: &str| -> Vec<String> {
         ports.iter().filter(|it| is_wrong(it)).map(|it| format!("{} {text}", it.title)).collect()
     };
     let problems = find(
-        |port| !port.offer.authorities.contains(&port.authority),
+        |port| !port.trusts_new_authority(),
         "does not trust the new authority. If it runs etcd, it needs a restart too",
     );
     if matches!(step, None | Some(Rotation::ClientKeys)) {
@@ -172,7 +191,7 @@ async fn find_unfinished(
     let problems = match step {
         None => Vec::new(),
         Some(Rotation::ClientKeys) => {
-            check_members(folder).await?;
+            check_members(context, folder).await?;
             let text = "only you can tell whether the clients are ready, with --clients-ready";
             Vec::from_iter((!context.flags().bool("clients-ready")).then(|| text.to_owned()))
         }
@@ -204,7 +223,7 @@ async fn find_ignored_lists(folder: &Folder) -> Result<Vec<String>, Error> {
 }
 
 /// Fails if the cluster has a member that the rotation would leave behind.
-async fn check_members(folder: &Folder) -> Result<(), Error> {
+async fn check_members(context: &Context, folder: &Folder) -> Result<(), Error> {
     let (hosts, members) = (folder.hosts()?, cluster::members(folder).await?);
     let mut unknown = members.iter().filter(|member| {
         hosts
@@ -214,9 +233,10 @@ async fn check_members(folder: &Folder) -> Result<(), Error> {
     let Some(member) = unknown.next() else { return Ok(()) };
     Err(Error::failed(format!(
         "the member {:?} is not in {}/hosts, and would be cut off: copy its /etc/etcd there, or \
-         run `pintle member remove {:x}`. Then repeat this command",
+         run `{} member remove {:x}`. Then repeat this command",
         member.name,
         folder.word(),
+        own_contexts::pintle(context, folder)?,
         member.id
     )))
 }
@@ -273,11 +293,14 @@ fn finish(context: &mut Context, folder: &mut Folder) -> Result<(), Error> {
     (register.rotation, register.is_complete, register.has_prolonged_authority) =
         (None, true, false);
     folder.save()?;
+    let (dir, created) = (folder.word(), folder.authority(CLIENT_CA)?.signed_at());
     context.write_line(format_args!(
         "The rotation is finished, and no member trusts the old authorities.\n\
          Give each client its ca.crt once more, so that it does not trust them either.\n\
-         Update your copy of {}.",
-        folder.word()
+         The new authorities are from {created}. If {dir} has leaked after that, rotate again.\n\
+         Whoever had {dir} or the files of a host can still read new backups. To end that, see \
+         \"Add a key for the backups\"\nin docs/operate/certificates.md.\n\
+         Update your copy of {dir}."
     ))
 }
 

@@ -30,12 +30,15 @@ fn first_day(admin: &Host) {
 
 /// The certificates from before and after a renewal end, and the application gets a new one.
 const LEAKED_KEY: &str = "hold leaked/client 10.0.0.2:2379
-    pintle cert revoke prod shop >output; grep 'or do not answer: a, b, c' output; take_steps
+    pintle cert revoke prod shop >output; grep 'or do not answer: a, b, c' output
+    refuses 'or do not answer: a, b, c' pintle cert revoke prod revoked/shop; take_steps
     pintle cert revoke prod shop >output; grep 'Every host refuses' output
-    cp -r first outdated; pintle cert revoke outdated app >output
-    printed <output >steps; refuses 'is outdated' bash steps
     assert_withdrawn leaked/client prod/revoked/shop-*/client; assert_cut
-    pintle cert client prod shop; opens prod/clients/shop/client 10.0.0.2:2379";
+    pintle cert client prod shop; pintle cert revoke prod revoked/shop | grep 'Every host refuses'
+    opens prod/clients/shop/client 10.0.0.2:2379";
+
+/// A copy from before the renewal does not know the new certificates.
+const RENEWAL: &str = "take_steps; cp -r first outdated; assert_outdated revoke outdated app";
 
 const DEPARTED_ADMINISTRATOR: &str = "pintle cert revoke prod root >output; take_steps
     assert_withdrawn first/clients/root/client prod/revoked/root-*/client
@@ -51,8 +54,11 @@ const RETIRED_HOST: &str = "hold first/hosts/c/pki/join 10.0.0.1:2379
     grep '^join:.*10.0.0.4' /etc/etcd/etcd.conf.yml | grep -v 10.0.0.3
     diff <(tail -n +2 /etc/etcd/pki/backup.key) first/hosts/c/pki/backup.key";
 
+/// The copy `second` stands for a leak after the rotation has begun, but before its first step.
 const NEW_AUTHORITIES: &str = "cp -r prod second; hold second/clients/oncall/client 10.0.0.4:2379
+    pintle cert list prod 2>&1 | grep 'rotation is not finished'
     finish_rotation
+    refuses differ cmp second/authority/next/ca.key prod/authority/ca.key
     assert_withdrawn second/clients/{oncall,app}/client second/hosts/a/pki/{join,peer}; assert_cut
     ssh root@10.0.0.4 'systemctl stop pintle; rm -r /var/lib/etcd/*; systemctl start pintle'
     await curl -sf http://10.0.0.4:2381/readyz; whole 3";
@@ -67,7 +73,8 @@ const AFTER_A_SWAP: &str = r#"pintle cert revoke prod shop >output; take_steps
     token=$(call auth/authenticate -d '{"name":"patroni","password":"secret"}' |
         sed 's/.*"token": *"//; s/".*//')
     call kv/put -H "Authorization: $token" -d '{"key":"L3NlcnZpY2UvYQ=="}' | grep revision
-    call kv/put -d '{"key":"L3NlcnZpY2UvYQ=="}' | grep -E 'denied|name is empty'"#;
+    call kv/put -d '{"key":"L3NlcnZpY2UvYQ=="}' | grep -E 'denied|name is empty'
+    call kv/put -H Accept: -d '{"key":"L3NlcnZpY2UvYQ=="}' | grep -E 'denied|name is empty'"#;
 
 const RESTORE: &str = "pintle backup restore file:///mnt/backups/etcd --to-name first-day \
     --backup-key-file prod/authority/backup.key --data-dir restored
@@ -87,7 +94,7 @@ fn every_key_is_taken_back_while_a_client_writes() {
     start_members(admin, QUICK_CHANGES);
     first_day(admin);
     event(guide.block("issue"), "cp -r prod/clients/shop leaked");
-    event(guide.block("renew"), "take_steps");
+    event(guide.block("renew"), RENEWAL);
     event(guide.block("revoke"), LEAKED_KEY);
     event(":", DEPARTED_ADMINISTRATOR);
     let add = format!("echo '{QUICK_CHANGES}' >>prod/hosts/d/etcd.conf.yml; take_steps; whole 4");
@@ -118,17 +125,27 @@ const FIRST_ROTATION: &str = "cp -r prod first; pintle put kept 1
     assert_withdrawn first/clients/{root,earlier}/client first/hosts/b/pki/{join,peer}
     pintle user get host@b | grep root
     pintle cert revoke prod app >output; take_steps; assert_withdrawn prod/revoked/app-*/client
-    mv prod second";
+    mv prod second
+    pintle init prod a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 2>&1 | grep 'only key of its backups'
+    rm -r prod";
 
-const AFTER_THE_LOSS: &str = "pintle cert rotate prod >output; finish_rotation
+/// The folder is in another place than before, and a host has not answered.
+const AFTER_THE_LOSS: &str = "mkdir new prod/hosts/gone; mv prod new; cd new
+    refuses 'delete that directory' pintle cert rotate prod; rmdir prod/hosts/gone
+    pintle cert rotate prod >output; finish_rotation
+    cd ..; ln -s new/prod prod
     assert_withdrawn second/clients/root/client second/hosts/b/pki/{join,peer}
     cmp first/authority/backup.key prod/authority/backup.key
     cmp first/authority/backup.key /etc/etcd/pki/backup.key
     pintle get kept | grep 1";
 
+/// A copy from before a rotation would cut off the clients that have their new keys.
+const COPY_DURING_A_ROTATION: &str = "cp -r prod/ copy; pintle cert rotate prod >output; take_steps
+    assert_outdated rotate copy";
+
 const EXPIRED_AUTHORITIES: &str = "for ca in ca peer-ca; do
         openssl x509 -in prod/authority/$ca.crt -signkey prod/authority/$ca.key -days 0 -out ended
-        find prod ../*/et?/etcd -name $ca.crt -exec cp ended {} ';'
+        find prod/ ../*/et?/etcd -name $ca.crt -exec cp ended {} ';'
     done
     await refuses expired pintle get kept --command-timeout 1s
     refuses 'cert renew' pintle cert client prod late
@@ -151,5 +168,6 @@ fn a_folder_of_the_first_layout_a_lost_one_and_an_expired_one_have_a_way_on() {
     admin.run(Guide::read_page("operate/certificates.md").block("backup-key"));
     admin.run("cmp prod/authority/backup.key /etc/etcd/pki/backup.key");
     restart_members(admin);
+    run(admin, COPY_DURING_A_ROTATION);
     run(admin, "systemctl stop pintle; refuses 'would stop without c' pintle cert revoke prod c");
 }

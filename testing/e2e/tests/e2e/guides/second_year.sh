@@ -31,6 +31,12 @@ take_steps() {
   cat output
 }
 
+# Checks that the hosts refuse the steps that this command of `pintle cert` prints.
+assert_outdated() {
+  pintle cert "$@" | printed >steps
+  refuses 'is outdated' bash steps
+}
+
 # Takes the steps of a rotation. Each is skipped once, and then taken twice.
 finish_rotation() {
   for step in 1 2 3 4; do
