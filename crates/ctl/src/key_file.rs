@@ -27,7 +27,7 @@ const VERSION: u64 = 1;
 
 /// The advice for a list whose values are not meant to be base64.
 pub(crate) const PLAIN_VALUES: &str = "If the values are plain text, run \
-    `jq 'map(.value |= @base64)' FILE | pintle import --overwrite -`";
+    `jq 'map((.value, .Value | strings) |= @base64)' FILE | pintle import --overwrite -`";
 
 /// A part of a file.
 #[derive(Debug, PartialEq)]
