@@ -32,9 +32,6 @@ use super::{Account, SMALL_BYTES, Share, Stage};
 /// The time in which a connection must send [`MIN_PROGRESS_BYTES`] to keep its turns.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_PROGRESS_BYTES: u64 = 256 << 10;
-/// A call has stopped if its connection was idle in this many intervals since its last bytes. They
-/// are counted and not timed, so that a pause of the member is not blamed on the client.
-const MAX_IDLE_INTERVALS: u32 = 8;
 /// The calls of a connection that may wait however long the queue is, so that a flood of another
 /// client does not get them refused.
 const ALWAYS_QUEUED_CALLS: usize = 4;
@@ -69,6 +66,8 @@ struct Progress {
     due_bytes: u64,
     /// The count at the last check.
     checked_bytes: u64,
+    /// The intervals since the call's last bytes in which the connection has sent nothing. They are
+    /// counted and not timed, so that a pause of the member is not blamed on the client.
     idle_intervals: u32,
 }
 
@@ -164,7 +163,8 @@ impl RequestTurn {
             progress.idle_intervals = progress.idle_intervals.saturating_add(was_idle.into());
             self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
         }
-        let has_stopped = progress.idle_intervals >= MAX_IDLE_INTERVALS;
+        // The calls that wait for its room then get it well before their timeouts.
+        let has_stopped = PROGRESS_INTERVAL * progress.idle_intervals >= budget.request_timeout / 2;
         if is_slow {
             self.pass_on();
         }

@@ -88,9 +88,9 @@ async fn slow_requests_of_several_hosts_leave_room_for_another_host() {
 #[tokio::test(start_paused = true)]
 async fn stopped_requests_are_refused_only_while_others_wait_for_room() {
     let mut turns = burst(&budget(), 3);
-    for interval in 0..100 {
+    for interval in 0..200 {
         turns.retain_mut(|turn| poll(turn, 0) != REFUSED);
-        assert!(interval > MAX_IDLE_INTERVALS || turns.len() == 54);
+        assert!(PROGRESS_INTERVAL * interval > TIMEOUT / 2 || turns.len() == 54);
         sleep(PROGRESS_INTERVAL).await;
     }
     assert!(turns.len() >= ROOM * 3 / 4);
@@ -101,7 +101,7 @@ async fn stopped_requests_are_refused_only_while_others_wait_for_room() {
 async fn new_calls_on_a_connection_do_not_hide_its_stopped_ones() {
     let account = budget().open_account();
     let (mut stopped, mut new) = (requests(&account, 1, ROOM * 3 / 4), Vec::new());
-    for interval in 0..20 {
+    for interval in 0..27 {
         stopped.retain_mut(|turn| poll(turn, 0) != REFUSED);
         new.extend(requests(&account, 1, usize::from(interval % 4 == 0)));
         count_ready(&mut new, SMALL_BYTES);

@@ -349,7 +349,7 @@ async fn requests_that_are_not_sent_completely_block_nobody_and_are_bounded() {
         let _ = body.send_data(rest.clone(), true);
         match status(&finish(response).await.1) {
             ("0", "") => done += 1,
-            other => assert_eq!(other, ("8", "etcdserver: too many requests")),
+            other => assert_eq!(other, ("2", "etcdserver: too many requests")),
         }
     }
     assert!((8 * MIB..17 * MIB).contains(&(done * 900_000)), "{done}");

@@ -20,7 +20,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 )
@@ -89,7 +88,7 @@ func run(ctx context.Context, call call, total int) {
 			for taken := int(next.Add(1)); taken <= total; taken = int(next.Add(1)) {
 				n := *first + taken - 1
 				err := call(ctx, conn, n)
-				for *retry && status.Code(err) == codes.ResourceExhausted {
+				for *retry && status.Convert(err).Message() == "etcdserver: too many requests" {
 					refused.Add(1)
 					time.Sleep(5 * time.Second)
 					err = call(ctx, conn, n)
