@@ -137,6 +137,14 @@ fn a_context_serves_its_own_endpoints_and_no_others() {
 }
 
 #[test]
+fn a_second_init_warns_of_the_key_of_the_old_backups() {
+    check(
+        "pintle init prod a=h1 b=h2 c=h3 2>warnings; [[ ! -s warnings ]]; rm -r prod
+        has 'only key of its backups' pintle init prod a=h1 b=h2 c=h3",
+    );
+}
+
+#[test]
 fn ambiguous_input_says_how_it_was_read() {
     check(
         r#"dev

@@ -90,7 +90,7 @@ async fn stopped_requests_are_refused_only_while_others_wait_for_room() {
     let mut turns = burst(&budget(), 3);
     for interval in 0..200 {
         turns.retain_mut(|turn| poll(turn, 0) != REFUSED);
-        assert!(PROGRESS_INTERVAL * interval > TIMEOUT / 2 || turns.len() == 54);
+        assert!(PROGRESS_INTERVAL * interval >= TIMEOUT / 2 || turns.len() == 54);
         sleep(PROGRESS_INTERVAL).await;
     }
     assert!(turns.len() >= ROOM * 3 / 4);

@@ -125,9 +125,7 @@ const FIRST_ROTATION: &str = "cp -r prod first; pintle put kept 1
     assert_withdrawn first/clients/{root,earlier}/client first/hosts/b/pki/{join,peer}
     pintle user get host@b | grep root
     pintle cert revoke prod app >output; take_steps; assert_withdrawn prod/revoked/app-*/client
-    mv prod second
-    pintle init prod a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 2>&1 | grep 'only key of its backups'
-    rm -r prod";
+    mv prod second";
 
 /// The folder is in another place than before, and a host has not answered.
 const AFTER_THE_LOSS: &str = "mkdir new prod/hosts/gone; mv prod new; cd new

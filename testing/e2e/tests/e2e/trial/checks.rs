@@ -2,7 +2,9 @@
 
 use pintle_e2e::{CertificateAuthority, Cluster, Server, TempDir};
 
-use super::{ROOT, assert_output, enable_auth, pintle, start_etcd, wait_for_version, write};
+use super::{
+    ROOT, assert_output, enable_auth, log_in, pintle, start_etcd, wait_for_version, write,
+};
 use crate::timing::STABLE_LEADER;
 
 /// Asserts that the commands succeed, and that each warning has some of the expected words.
@@ -42,18 +44,23 @@ fn an_upgraded_cluster_with_a_learner_and_passwords_gets_no_false_finding() {
 #[test]
 #[ignore = "needs etcd"]
 fn no_check_stops_a_member_of_3_4_beside_one_of_3_5() {
-    let (mut cluster, _files) = start_etcd(4, 2, &[]);
-    cluster.restart_as(0, &Server::etcd_3(5)).unwrap();
-    write(&cluster, "before");
-    assert_output(&pintle(&cluster, &["grant", "reader", "/a/"]), 0, "authentication is off");
-    for (command, words) in [("takeover check", ""), ("diagnose", ""), ("status", "off, so")] {
-        assert_output(&pintle(&cluster, &Vec::from_iter(command.split(' '))), 0, words);
+    for (has_auth, answer) in [(false, "Auth:    off"), (true, "Auth:    on")] {
+        let (mut cluster, _files) = start_etcd(4, 2, &[]);
+        if has_auth {
+            enable_auth(&mut cluster);
+        }
+        cluster.restart_as(0, &Server::etcd_3(5)).unwrap();
+        write(&cluster, "before");
+        for command in ["grant reader /a/", "takeover check", "diagnose", "status"] {
+            let arguments = Vec::from_iter(command.split(' ').chain([ROOT]));
+            let words = if command == "status" { answer } else { "" };
+            assert_output(&pintle(&cluster, &arguments), 0, words);
+        }
+        // The grant has outdated the token.
+        cluster.token = has_auth.then(|| log_in(&cluster, "root"));
+        write(&cluster, "after");
+        cluster.check_equal_hashes().unwrap();
     }
-    enable_auth(&mut cluster);
-    let status = pintle(&cluster, &["status", ROOT]);
-    assert!(status.stdout.lines().any(|line| line.ends_with(" on")), "{status:?}");
-    write(&cluster, "after");
-    cluster.check_equal_hashes().unwrap();
 }
 
 /// Returns the flags of members that require certificates, and those of a client named root.
