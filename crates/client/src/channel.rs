@@ -169,6 +169,12 @@ impl Channel {
         Channel::with_dialer(self.inner.options.clone(), self.inner.dialer.clone())
     }
 
+    /// Like [`Channel::with_own_connections`], but all its calls go to the same server.
+    pub(crate) fn with_one_connection(&self) -> Result<Channel, Error> {
+        let policy = Policy::OneConnection { is_used: false.into() };
+        Channel::with_policy(self.inner.options.clone(), self.inner.dialer.clone(), policy)
+    }
+
     /// Replaces the endpoints. Connections to endpoints that remain are kept. Returns false if the
     /// endpoints are the same as before.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<bool, Error> {

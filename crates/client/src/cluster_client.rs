@@ -162,21 +162,22 @@ impl ClusterClient {
     /// etcd 3.5 writes the call `AuthStatus` to the log, where it crashes members of etcd 3.4 at
     /// each start. So it is asked to log in a user without a name instead, which it always refuses.
     pub async fn is_auth_enabled(&self) -> Result<Option<bool>, Error> {
-        let version = match self.read(&StatusRequest {}).await {
+        let member = ClusterClient { channel: self.channel.with_one_connection()?, ..self.clone() };
+        let version = match member.read(&StatusRequest {}).await {
             Err(Error::Status { code: Code::PermissionDenied, .. }) => return Ok(Some(true)),
             Err(error) if error.needs_new_token() => return Ok(Some(true)),
             status => status?.version,
         };
         match version.split('.').nth(1) {
             Some("2" | "3" | "4") => Ok(None),
-            Some("5") => match self.read(&AuthenticateRequest::default()).await {
+            Some("5") => match member.read(&AuthenticateRequest::default()).await {
                 Err(Error::Status { message, .. }) if message == Error::AUTH_NOT_ENABLED => {
                     Ok(Some(false))
                 }
                 Ok(_) | Err(Error::Status { code: Code::InvalidArgument, .. }) => Ok(Some(true)),
                 Err(error) => Err(error),
             },
-            _ => Ok(Some(self.read(&AuthStatusRequest {}).await?.enabled)),
+            _ => Ok(Some(member.read(&AuthStatusRequest {}).await?.enabled)),
         }
     }
 

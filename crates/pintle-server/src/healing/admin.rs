@@ -288,12 +288,27 @@ async fn confirm(
 
 /// Returns the id of a server's cluster without a login. etcd 3.6 and older do not tell it.
 async fn ask_cluster_id(client: &ClusterClient) -> Result<Option<u64>, String> {
+    // etcd 3.5 would write the question to the log, where it crashes members of etcd 3.4.
+    if is_older_than_3_7(client).await {
+        return Ok(None);
+    }
     match client.read(&AuthStatusRequest {}).await {
         Ok(reply) => Ok(Some(reply.header.unwrap_or_default().cluster_id)),
         Err(Error::Status { code: Code::Unimplemented, .. }) => Ok(None),
         Err(error) if error.needs_new_token() => Ok(None),
         Err(error) => Err(explain(error)),
     }
+}
+
+/// Returns whether a server lacks the call `RangeStream`. Its status would need a login.
+async fn is_older_than_3_7(client: &ClusterClient) -> bool {
+    let reply = client.limit(async {
+        let mut stream = client.stream(pintle_proto::rpc::RANGE_STREAM).await?;
+        // If the server has refused the call already, its reply tells why.
+        let _ = stream.send_last(&RangeRequest::default());
+        stream.next().await
+    });
+    matches!(reply.await, Err(Error::Status { code: Code::Unimplemented, .. }))
 }
 
 /// Returns the member list, and the id of the member that has sent it.

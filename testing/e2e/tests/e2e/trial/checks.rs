@@ -63,6 +63,27 @@ fn no_check_stops_a_member_of_3_4_beside_one_of_3_5() {
     }
 }
 
+#[test]
+#[ignore = "needs etcd"]
+fn pintle_stops_no_member_of_3_4_through_one_of_3_5() {
+    let (mut cluster, files) = start_etcd(4, 3, &[]);
+    enable_auth(&mut cluster);
+    cluster.restart_as(0, &Server::etcd_3(5)).unwrap();
+    let endpoints = [0, 1, 2].map(|at| format!("http://{}", cluster.member(at).endpoint()));
+    cluster.add_flag(1, "--auto-rejoin");
+    cluster.add_flag(1, "--join-user=root");
+    cluster.add_flag(1, &format!("--join-password-file={}", files.join("secret").display()));
+    cluster.add_flag(1, &format!("--join={}", endpoints[0]));
+    cluster.restart_as(1, &Server::pintle()).unwrap();
+    for order in [[2, 1, 0], [1, 0, 2], [0, 2, 1]] {
+        let endpoints = format!("--endpoints={}", order.map(|at| &*endpoints[at]).join(","));
+        assert_output(&pintle(&cluster, &["grant", "reader", "/a/", ROOT, &endpoints]), 0, "");
+    }
+    cluster.token = Some(log_in(&cluster, "root"));
+    write(&cluster, "after");
+    cluster.check_equal_hashes().unwrap();
+}
+
 /// Returns the flags of members that require certificates, and those of a client named root.
 pub(super) fn tls_flags(dir: &TempDir) -> [Vec<String>; 2] {
     let authority = CertificateAuthority::new(dir.path()).unwrap();
