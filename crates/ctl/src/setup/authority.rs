@@ -58,6 +58,10 @@ impl Authority {
         jiff::Timestamp::from_second(seconds).unwrap_or_default()
     }
 
+    pub(super) fn is_older_than_a_day(&self) -> bool {
+        now_seconds() - self.signed_at().as_second() > DAY.as_secs().cast_signed()
+    }
+
     /// Returns a new certificate of the authority, unless it outlasts what it issues today. Name
     /// and key stay the same, so all its certificates stay valid.
     pub(super) fn prolonged(&self) -> Result<Option<String>, Error> {

@@ -8,6 +8,7 @@ use crate::Error;
 const MAX_NAME_LEN: usize = 56;
 
 /// A member. Its name and address need no quotes in a shell.
+#[derive(Clone)]
 pub(super) struct Host {
     pub(super) name: String,
     /// An IP address without brackets, or a host name.

@@ -40,6 +40,11 @@ pub(super) fn send(folder: &Folder, hosts: &[Host], files: &str) -> Result<Strin
     Ok(format!("     {UNPACK}\n{lines}"))
 }
 
+/// Returns further lines for [`send`], for hosts that need only the list of changes.
+pub(super) fn send_changes(folder: &Folder, hosts: &[Host]) -> String {
+    copy(&folder.path, hosts, CHANGES, "UNPACK")
+}
+
 /// Returns the last step after each change that [`Folder::note_change`] records.
 pub(super) fn update_copy(folder: &Folder) -> String {
     format!("Update your copy of {}. The hosts now refuse an older one.", folder.word())

@@ -92,11 +92,13 @@ fn describe_steps(
         "Tell the cluster:\n     {pintle} member update {name} --peer-urls '{}' --command-timeout 60s",
         host.peer_url()
     );
+    let others = Vec::from_iter(hosts.iter().filter(|other| other.name != *name).cloned());
     let restart = format!(
-        "Give the machine the address {address}. Then change the settings, and restart it:\n{}\n{}\n     \
+        "Give the machine the address {address}. Then change the settings, and restart it:\n{}\n{}\n{}\n     \
          ssh root@{address} systemctl restart pintle",
         steps::for_each(&hosts, &edit_command(earlier, &host)),
-        steps::send(folder, std::slice::from_ref(&host), KEY_FILES)?
+        steps::send(folder, std::slice::from_ref(&host), KEY_FILES)?,
+        steps::send_changes(folder, &others)
     );
     // The context reaches a sole member only at its new address.
     let [first, second] = if hosts.len() > 1 { [update, restart] } else { [restart, update] };

@@ -102,26 +102,31 @@ async fn check(context: &mut Context, folder: &Folder, name: &str) -> Result<(),
         return Err(Error::failed(format!("{dir}/revoked has no key with the name {name:?}")));
     }
     let result = try_revoked_keys(folder, name).await?.map_err(Error::failed)?;
+    super::rotate::check_members(context, folder).await?;
     context.write_line(format_args!("{result}."))
 }
 
-/// Returns the certificates for clients that have this name, and a key in the directory `revoked`.
+/// Returns the places of the client certificates with this name in the directory `revoked`.
 fn revoked_keys(folder: &Folder, name: &str) -> Result<Vec<CertificateFile>, Error> {
     let (revoked, mut files) = (folder.path.join("revoked"), Vec::new());
     let mut dirs = directories(&revoked)?;
     dirs.retain(|dir| dir.rsplit_once('-').is_some_and(|(own, _)| own == name));
-    for dir in dirs {
-        for kind in [Kind::Host, Kind::Client] {
-            files.extend(CertificateFile::all_of(&Holder::new(kind, name), &revoked.join(&dir)));
-        }
+    for dir in dirs.iter().map(|dir| revoked.join(dir)) {
+        let kind = if dir.join("pki").exists() { Kind::Host } else { Kind::Client };
+        files.extend(CertificateFile::all_of(&Holder::new(kind, name), &dir));
     }
-    files.retain(|file| !file.is_for_server() && file.path.with_extension("key").exists());
+    files.retain(|file| !file.is_for_server());
     Ok(files)
 }
 
 /// Returns a sentence about the hosts, which is `Ok` if all refuse the revoked keys of a name.
 async fn try_revoked_keys(folder: &Folder, name: &str) -> Result<Result<String, String>, Error> {
     let (files, mut open) = (revoked_keys(folder, name)?, Vec::new());
+    let mut paths = files.iter().flat_map(|it| [it.path.clone(), it.path.with_extension("key")]);
+    if let Some(missing) = paths.find(|path| !path.exists()) {
+        let missing = missing.display();
+        return Ok(Err(format!("The keys of {name} cannot be tried, since {missing} is missing")));
+    }
     for host in folder.hosts()? {
         for file in &files {
             if !cluster::refuses(&file.path, &host.client_url()).await? {

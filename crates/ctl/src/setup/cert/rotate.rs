@@ -57,20 +57,16 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let (mut folder, _) = open(context, "rotate DIR")?;
     let (step, next) = (folder.register.rotation, folder.path.join(NEXT));
     if step.is_none() && !next.exists() {
-        check_names_are_free(&folder)?;
-        folder.merge_backup_keys(Vec::new())?;
-        create_next_authorities(&folder)?;
-        context
-            .write_line("This begins a new rotation. The old keys are accepted until step 4.")?;
-        return print_step(context, &folder, None);
+        return begin(context, &folder);
     }
     let ports = examine_ports(&folder).await?;
+    let is_unused = step.is_none() && !ports.iter().any(Port::trusts_new_authority);
+    if is_unused && Authority::open(&next.join(CLIENT_CA))?.is_older_than_a_day() {
+        // The rotation may have begun by mistake, and the folder may have leaked since.
+        std::fs::remove_dir_all(&next).map_err(at(&next))?;
+        return begin(context, &folder);
+    }
     if let Some((unfinished, problems)) = find_unfinished(context, &folder, &ports).await? {
-        if step.is_none() && !ports.iter().any(Port::trusts_new_authority) {
-            // The rotation may have begun by mistake, and the folder may have leaked since.
-            std::fs::remove_dir_all(&next).map_err(at(&next))?;
-            create_next_authorities(&folder)?;
-        }
         print_step(context, &folder, unfinished)?;
         return Err(Error::failed(format!("this step is not done:\n  {}", problems.join("\n  "))));
     }
@@ -106,11 +102,15 @@ fn check_names_are_free(folder: &Folder) -> Result<(), Error> {
     Ok(())
 }
 
-fn create_next_authorities(folder: &Folder) -> Result<(), Error> {
+fn begin(context: &mut Context, folder: &Folder) -> Result<(), Error> {
+    check_names_are_free(folder)?;
+    folder.merge_backup_keys(Vec::new())?;
     create_whole(&folder.path.join(NEXT), create_authorities)?;
     add_trust(folder)?;
     // An earlier copy would send the hosts files without these authorities.
-    folder.note_change()
+    folder.note_change()?;
+    context.write_line("This begins a new rotation. The old keys are accepted until step 4.")?;
+    print_step(context, folder, None)
 }
 
 fn new_authority_path(folder: &Folder, name: &str) -> PathBuf {
@@ -222,8 +222,8 @@ async fn find_ignored_lists(folder: &Folder) -> Result<Vec<String>, Error> {
     Ok(problems)
 }
 
-/// Fails if the cluster has a member that the rotation would leave behind.
-async fn check_members(context: &Context, folder: &Folder) -> Result<(), Error> {
+/// Fails if the cluster has a member that the folder does not know.
+pub(super) async fn check_members(context: &Context, folder: &Folder) -> Result<(), Error> {
     let (hosts, members) = (folder.hosts()?, cluster::members(folder).await?);
     let mut unknown = members.iter().filter(|member| {
         hosts
@@ -232,7 +232,7 @@ async fn check_members(context: &Context, folder: &Folder) -> Result<(), Error> 
     });
     let Some(member) = unknown.next() else { return Ok(()) };
     Err(Error::failed(format!(
-        "the member {:?} is not in {}/hosts, and would be cut off: copy its /etc/etcd there, or \
+        "the member {:?} is not in {}/hosts, and would be left out: copy its /etc/etcd there, or \
          run `{} member remove {:x}`. Then repeat this command",
         member.name,
         folder.word(),

@@ -49,15 +49,20 @@ const DEPARTED_ADMINISTRATOR: &str = "pintle cert revoke prod root >output; take
 const RETIRED_HOST: &str = "hold first/hosts/c/pki/join 10.0.0.1:2379
     hold first/hosts/c/pki/peer 10.0.0.2:2380
     sed -n '/^3[.]/,$p' output >later; sed -i '/^3[.]/,$d' output; take_steps
+    pintle cert revoke prod revoked/c
+    cp -r prod partial; rm -r partial/hosts/d
+    refuses 'would be left out' pintle cert revoke partial revoked/c
+    rm partial/revoked/c-*/pki/join.key; refuses 'is missing' pintle cert revoke partial revoked/c
     assert_withdrawn {first/hosts/c,prod/revoked/c-*}/pki/{join,peer,server}; assert_cut
     mv later output; take_steps; whole 3
     grep '^join:.*10.0.0.4' /etc/etcd/etcd.conf.yml | grep -v 10.0.0.3
     diff <(tail -n +2 /etc/etcd/pki/backup.key) first/hosts/c/pki/backup.key";
 
-/// The copy `second` stands for a leak after the rotation has begun, but before its first step.
+/// The rotation has begun long ago, and the copy `second` stands for a leak since then.
 const NEW_AUTHORITIES: &str = "cp -r prod second; hold second/clients/oncall/client 10.0.0.4:2379
     pintle cert list prod 2>&1 | grep 'rotation is not finished'
-    finish_rotation
+    next=prod/authority/next/ca; openssl x509 -in $next.crt -signkey $next.key -days 3600 -out aged
+    mv aged $next.crt; pintle cert rotate prod >output; finish_rotation
     refuses differ cmp second/authority/next/ca.key prod/authority/ca.key
     assert_withdrawn second/clients/{oncall,app}/client second/hosts/a/pki/{join,peer}; assert_cut
     ssh root@10.0.0.4 'systemctl stop pintle; rm -r /var/lib/etcd/*; systemctl start pintle'
@@ -101,7 +106,8 @@ fn every_key_is_taken_back_while_a_client_writes() {
     event(members.block("host-add"), &add);
     event(members.block("host-retire"), RETIRED_HOST);
     let moved = "ln -s 10.0.0.2 ../10.0.0.5; take_steps; await curl -sf 10.0.0.5:2381/readyz
-        whole 3; pintle --endpoints https://10.0.0.5:2379 get a";
+        whole 3; pintle --endpoints https://10.0.0.5:2379 get a
+        cmp prod/hosts/b/pki/changes /etc/etcd/pki/changes";
     event(members.block("host-move"), moved);
     event(guide.block("rotate"), NEW_AUTHORITIES);
     let etcd = pintle_testkit::etcd_binary("etcd");
