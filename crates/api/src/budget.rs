@@ -81,9 +81,11 @@ pub(crate) enum Stage {
     Requests,
     /// The same, and those that arrive slowly or are next in line.
     RequestBodies,
+    /// Further room for bodies, which slow senders do not get.
+    QuickBodies,
 }
 
-const STAGES: usize = 5;
+const STAGES: usize = 6;
 
 impl Stage {
     /// Returns the stage of a reply of this size.
@@ -102,6 +104,8 @@ pub(crate) struct Budget {
     eager_connections: Arc<Semaphore>,
     /// A counter that rises while the turns of requests end in time, or slow ones make progress.
     queue_progress: AtomicU64,
+    /// The number of large requests so far.
+    queued_requests: AtomicU64,
     request_timeout: Duration,
     is_fair: bool,
     hasher: RandomState,
@@ -132,6 +136,7 @@ impl Budget {
             is_fair.then(|| Lane::new("writes", writes.window_bytes(), &metrics)),
             request_bytes.map(|bytes| Lane::new("requests", bytes, &metrics)),
             body_bytes.map(|bytes| Lane::new("request_bodies", bytes, &metrics)),
+            request_bytes.map(|bytes| Lane::new("quick_bodies", bytes, &metrics)),
         ];
         // For dashboards and alerts that ask for it.
         register_counter(
@@ -145,6 +150,7 @@ impl Budget {
             writes,
             eager_connections,
             queue_progress: AtomicU64::new(0),
+            queued_requests: AtomicU64::new(0),
             request_timeout,
             is_fair,
             hasher,

@@ -179,12 +179,22 @@ enum LearnerAccess {
 
 impl<H> Rpc<H> {
     /// Queues a request of this size before it is received. Returns `None` if it needs no turn.
-    pub(crate) fn queue_request(&self, caller: &Caller, bytes: usize) -> Option<RequestTurn> {
+    pub(crate) fn queue_request(
+        &self,
+        caller: &Caller,
+        bytes: usize,
+        started: tokio::time::Instant,
+    ) -> Option<RequestTurn> {
         // Calls of other services, such as a campaign, may wait for another client.
         if bytes <= SMALL_BYTES || self.service != "etcdserverpb.KV" {
             return None;
         }
-        RequestTurn::request(caller.account.as_ref()?, caller.remote.map(|it| it.ip()), bytes)
+        RequestTurn::request(
+            caller.account.as_ref()?,
+            caller.remote.map(|it| it.ip()),
+            bytes,
+            started,
+        )
     }
 
     /// Returns whether a learner serves this call with this request.

@@ -159,6 +159,12 @@ impl FairQueue {
         self.waiting_bytes
     }
 
+    pub(super) fn waiting_calls_of(&self, origin: Origin) -> usize {
+        let client = self.clients.members.get(&origin.client);
+        let connection = client.and_then(|it| it.holder.members.get(&origin.connection));
+        connection.map_or(0, |it| it.holder.waiting.len())
+    }
+
     /// Adds a call that waits for at least one byte.
     pub(super) fn enqueue(&mut self, origin: Origin, bytes: usize) -> Ticket {
         let ticket = self.next_ticket;

@@ -70,6 +70,10 @@ impl Lane {
         self.waiting_calls.get() as usize
     }
 
+    pub(super) fn waiting_calls_of(&self, origin: Origin) -> usize {
+        self.lock().queue.waiting_calls_of(origin)
+    }
+
     pub(super) fn set_capacity(&self, capacity: usize) {
         self.change(|state| state.queue.set_capacity(capacity));
     }

@@ -6,13 +6,14 @@
 //! A call takes two shares before its client may send the rest of the request:
 //!
 //! 1. *Room* for its body, which it keeps until it ends. A flow-control window cannot be taken
-//!    back, so the room is the bound. There is enough of it for slow senders beside quick ones.
+//!    back, so the room is the bound. Slow senders can fill it for a long time, so a further part
+//!    is only for calls whose first bytes have arrived quickly.
 //! 2. A *turn*, which limits the requests that the member works on. A client that sends slowly or
 //!    not at all would keep others waiting, so its calls pass their turns on. The requests of one
 //!    connection share a link, so their progress is added up.
 //!
-//! Two kinds of calls are refused, and only while others wait for room: one whose client has
-//! stopped sending, and one that finds the queue too long, since each call in it holds 64 KiB.
+//! Two kinds of calls are refused: one whose client has stopped sending while others need its room,
+//! and one that finds the queue too long, since each call in it holds 64 KiB.
 //!
 //! A call waits for as long as the queue moves. If the calls before it only end by their timeouts,
 //! as without a quorum, it gets a timeout too.
@@ -32,6 +33,8 @@ use super::{Account, SMALL_BYTES, Share, Stage};
 /// The time in which a connection must send [`MIN_PROGRESS_BYTES`] to keep its turns.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_PROGRESS_BYTES: u64 = 256 << 10;
+/// A call is quick if it delivers this much of its narrow window in one [`PROGRESS_INTERVAL`].
+const QUICK_BYTES: usize = SMALL_BYTES / 4 * 3;
 /// The calls of a connection that may wait however long the queue is, so that a flood of another
 /// client does not get them refused.
 const ALWAYS_QUEUED_CALLS: usize = 4;
@@ -40,7 +43,11 @@ const ALWAYS_QUEUED_CALLS: usize = 4;
 pub(crate) struct RequestTurn {
     account: Arc<Account>,
     client: Option<IpAddr>,
+    /// The time at which its first bytes were awaited.
+    started: Instant,
     room: Share,
+    /// Its place in the queue for the room of quick calls, while it waits for any room.
+    quick_room: Option<Share>,
     /// `None` until the call has its room, and after it has passed its turn on.
     turn: Option<Share>,
     phase: Phase,
@@ -62,34 +69,60 @@ enum Phase {
 /// The progress of a call whose client may send. The bytes are those of the whole connection.
 struct Progress {
     since: Instant,
-    /// The count that the connection must reach by the next check.
+    /// The count of all bytes that the connection must reach by the next check.
     due_bytes: u64,
-    /// The count at the last check.
-    checked_bytes: u64,
-    /// The intervals since the call's last bytes in which the connection has sent nothing. They are
+    /// The counts of all bytes, and of those of admitted calls, at the last check.
+    checked_bytes: (u64, u64),
+    /// The intervals without any bytes since an admitted call has last delivered some. They are
     /// counted and not timed, so that a pause of the member is not blamed on the client.
     idle_intervals: u32,
+    /// The budget's `queued_requests` when these intervals began.
+    queued_requests: u64,
+}
+
+impl Progress {
+    /// Notes the end of an interval in which the connection has sent too little.
+    fn check(&mut self, account: &Account) {
+        let (all, admitted) =
+            (account.received_bytes.load(Relaxed), account.admitted_bytes.load(Relaxed));
+        let (earlier_all, earlier_admitted) =
+            std::mem::replace(&mut self.checked_bytes, (all, admitted));
+        if admitted != earlier_admitted {
+            self.idle_intervals = 0;
+        }
+        if self.idle_intervals == 0 {
+            self.queued_requests = account.budget.queued_requests.load(Relaxed);
+        }
+        // The first parts of waiting calls can fill a slow link, but prove nothing about this call.
+        self.idle_intervals = self.idle_intervals.saturating_add((all == earlier_all).into());
+    }
 }
 
 impl RequestTurn {
-    /// Queues a request of this size. Returns `None` if there is no limit.
+    /// Queues a request of this size, which has `started` to arrive. Returns `None` if there is no limit.
     pub(crate) fn request(
         account: &Arc<Account>,
         client: Option<IpAddr>,
         bytes: usize,
+        started: Instant,
     ) -> Option<Self> {
         let room = account.request(Stage::RequestBodies, &client, bytes)?;
         let other_calls = account.large_requests.fetch_add(1, Relaxed);
+        account.budget.queued_requests.fetch_add(1, Relaxed);
         let queued_bytes = room.lane().waiting_calls() * SMALL_BYTES;
         let is_queue_full = queued_bytes / 2 > room.lane().capacity();
-        let phase = match is_queue_full && other_calls >= ALWAYS_QUEUED_CALLS {
+        // Most of a smaller request is on its way already, so a refusal would save little.
+        let may_refuse = other_calls >= ALWAYS_QUEUED_CALLS && bytes > 2 * SMALL_BYTES;
+        let phase = match is_queue_full && may_refuse {
             true => Phase::Refused,
             false => Phase::Waiting { queue_progress: account.budget.queue_progress.load(Relaxed) },
         };
         Some(Self {
             account: Arc::clone(account),
             client,
+            started,
             room,
+            quick_room: None,
             turn: None,
             phase,
             check: Box::pin(sleep(account.budget.request_timeout)),
@@ -114,64 +147,89 @@ impl RequestTurn {
 
     /// Ready when the call has left the queue.
     fn poll_queue(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        let queue_progress = match &mut self.phase {
+        let last_progress = match self.phase {
             Phase::Refused => return Poll::Ready(Err(Error::TooManyRequests)),
             Phase::Waiting { queue_progress } => queue_progress,
             Phase::Receiving(_) => return Poll::Ready(Ok(())),
         };
-        if self.turn.is_none() && self.room.poll_granted(cx).is_ready() {
+        if self.turn.is_none() && self.poll_room(cx).is_ready() {
             self.turn = self.account.request(Stage::Requests, &self.client, self.room.bytes());
         }
         if self.turn.as_ref().is_some_and(|turn| turn.poll_granted(cx).is_ready()) {
-            let since = Instant::now();
-            let progress = Progress { since, due_bytes: 0, checked_bytes: 0, idle_intervals: 0 };
-            self.phase = Phase::Receiving(progress);
+            self.phase = Phase::Receiving(Progress {
+                since: Instant::now(),
+                due_bytes: 0,
+                checked_bytes: (0, 0),
+                idle_intervals: 0,
+                queued_requests: 0,
+            });
             return Poll::Ready(Ok(()));
         }
         let budget = &self.account.budget;
         while self.check.as_mut().poll(cx).is_ready() {
-            let current = budget.queue_progress.load(Relaxed);
-            if std::mem::replace(queue_progress, current) == current {
+            let queue_progress = budget.queue_progress.load(Relaxed);
+            if queue_progress == last_progress {
                 return Poll::Ready(Err(Error::Timeout));
             }
+            self.phase = Phase::Waiting { queue_progress };
             self.check.as_mut().reset(Instant::now() + budget.request_timeout);
         }
         Poll::Pending
+    }
+
+    /// Ready when the call has room of either kind.
+    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.room.poll_granted(cx).is_ready() {
+            self.quick_room = None;
+            return Poll::Ready(());
+        }
+        let is_quick =
+            self.received_bytes >= QUICK_BYTES && self.started.elapsed() < PROGRESS_INTERVAL;
+        if is_quick && self.quick_room.is_none() {
+            self.quick_room =
+                self.account.request(Stage::QuickBodies, &self.client, self.room.bytes());
+        }
+        match self.quick_room.take_if(|room| room.poll_granted(cx).is_ready()) {
+            Some(room) => self.room = room,
+            None => return Poll::Pending,
+        }
+        Poll::Ready(())
     }
 
     /// Passes the turn on if the client is slow, and fails if it has stopped in the way of others.
     fn check_progress(&mut self, cx: &mut Context<'_>, new_bytes: u64) -> Result<(), Error> {
         let Phase::Receiving(progress) = &mut self.phase else { return Ok(()) };
         let budget = &self.account.budget;
-        if new_bytes > 0 {
-            progress.idle_intervals = 0;
-            // On a slow link, all calls may last longer than a timeout.
-            if progress.since.elapsed() >= budget.request_timeout / 2 {
-                budget.queue_progress.fetch_add(1, Relaxed);
-            }
+        self.account.admitted_bytes.fetch_add(new_bytes, Relaxed);
+        // On a slow link, all calls may last longer than a timeout.
+        if new_bytes > 0 && progress.since.elapsed() >= budget.request_timeout / 2 {
+            budget.queue_progress.fetch_add(1, Relaxed);
         }
         let total_bytes = self.account.received_bytes.load(Relaxed);
         if total_bytes >= progress.due_bytes {
             progress.due_bytes = total_bytes + MIN_PROGRESS_BYTES;
             self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
         }
-        let mut is_slow = false;
-        while self.check.as_mut().poll(cx).is_ready() {
-            is_slow = true;
-            let was_idle =
-                std::mem::replace(&mut progress.checked_bytes, total_bytes) == total_bytes;
-            progress.idle_intervals = progress.idle_intervals.saturating_add(was_idle.into());
-            self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
+        if self.check.as_mut().poll(cx).is_pending() {
+            return Ok(());
         }
+        self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
+        // This registers the waker for the next check.
+        let _ = self.check.as_mut().poll(cx);
+        progress.check(&self.account);
         // The calls that wait for its room then get it well before their timeouts.
         let has_stopped = PROGRESS_INTERVAL * progress.idle_intervals >= budget.request_timeout / 2;
-        if is_slow {
-            self.pass_on();
+        let has_new_calls = budget.queued_requests.load(Relaxed) != progress.queued_requests;
+        let waiting_calls = self.room.lane().waiting_calls();
+        if has_stopped && waiting_calls > 0 {
+            if has_new_calls || waiting_calls > self.room.waiting_calls_of_connection() {
+                return Err(Error::TooManyRequests);
+            }
+            // The client pauses, so its other calls could not use the room either.
+            budget.queue_progress.fetch_add(1, Relaxed);
         }
-        match has_stopped && self.room.lane().waiting_calls() > 0 {
-            true => Err(Error::TooManyRequests),
-            false => Ok(()),
-        }
+        self.pass_on();
+        Ok(())
     }
 
     fn pass_on(&mut self) {

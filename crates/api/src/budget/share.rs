@@ -19,13 +19,21 @@ pub struct Account {
     id: u64,
     /// The bytes of large requests that have arrived.
     pub(super) received_bytes: AtomicU64,
+    /// The part of these bytes that has arrived after the calls have left the queue.
+    pub(super) admitted_bytes: AtomicU64,
     /// The number of large requests that wait or are in progress.
     pub(super) large_requests: AtomicUsize,
 }
 
 impl Account {
     pub(super) fn new(budget: Arc<Budget>, id: u64) -> Self {
-        Self { budget, id, received_bytes: AtomicU64::new(0), large_requests: AtomicUsize::new(0) }
+        Self {
+            budget,
+            id,
+            received_bytes: AtomicU64::new(0),
+            admitted_bytes: AtomicU64::new(0),
+            large_requests: AtomicUsize::new(0),
+        }
     }
 
     /// Returns whether calls wait for this stage.
@@ -55,7 +63,7 @@ impl Account {
 }
 
 /// Bytes of the budget that a call holds or waits for, until this is dropped. Its owner must not
-/// wait for a slow client meanwhile, except in [`Stage::RequestBodies`].
+/// wait for a slow client meanwhile, except in the stages of bodies.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,
@@ -74,6 +82,11 @@ impl Share {
     /// Waits until the call has its bytes.
     pub(crate) async fn granted(&self) {
         poll_fn(|cx| self.poll_granted(cx)).await;
+    }
+
+    /// Returns the number of calls of the same connection that wait for this stage.
+    pub(super) fn waiting_calls_of_connection(&self) -> usize {
+        self.lane().waiting_calls_of(self.origin)
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -45,11 +45,12 @@ pub(super) async fn answer<H: GatewayHost>(
     let mut values = JsonValues::new(request.body, route.request, host.message_bytes());
     let (handler, source) = match rpc.kind {
         Kind::Unary(handler) => {
+            let started = Instant::now();
             let bytes = match request.is_endless {
                 true => 0,
                 false => body_size(&request.parts, &mut values).await?,
             };
-            let mut turn = rpc.queue_request(&caller, bytes.min(host.message_bytes()));
+            let mut turn = rpc.queue_request(&caller, bytes.min(host.message_bytes()), started);
             let message = single_message(&mut values, request.is_endless, &mut turn).await?;
             let client_gone = async {
                 match request.client_gone {

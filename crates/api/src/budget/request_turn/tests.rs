@@ -20,7 +20,7 @@ fn budget() -> Arc<Budget> {
 /// Returns requests of 1 MiB on one connection from the address `127.0.0.host`.
 fn requests(account: &Arc<Account>, host: u8, count: usize) -> Vec<RequestTurn> {
     let client = Some(IpAddr::from([127, 0, 0, host]));
-    (0..count).flat_map(|_| RequestTurn::request(account, client, MIB)).collect()
+    (0..count).flat_map(|_| RequestTurn::request(account, client, MIB, Instant::now())).collect()
 }
 
 /// Returns `count` requests on each of 18 connections from three hosts.
@@ -73,15 +73,37 @@ async fn slow_requests_are_bounded_and_never_fail_even_if_the_member_pauses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_requests_of_several_hosts_leave_room_for_another_host() {
+async fn slow_requests_of_many_hosts_leave_room_for_quick_ones() {
     let budget = budget();
-    let mut slow = burst(&budget, 2);
+    let mut slow = Vec::from_iter((0..40).flat_map(|n| requests(&budget.open_account(), n, 1)));
     for step in 0..20 {
+        assert!(count_ready(&mut slow, step * 15_000) <= ROOM);
         sleep(PROGRESS_INTERVAL).await;
-        count_ready(&mut slow, step * 1000);
     }
-    for _ in 0..100 {
-        assert_eq!(count_ready(&mut requests(&budget.open_account(), 9, 1), 0), 1);
+    for host in 0..100 {
+        assert_eq!(count_ready(&mut requests(&budget.open_account(), host, 1), SMALL_BYTES), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_pauses_alone_loses_no_call() {
+    let mut turns = requests(&budget().open_account(), 1, 50);
+    for _ in 0..200 {
+        assert!(count_ready(&mut turns, SMALL_BYTES) <= ROOM);
+        sleep(PROGRESS_INTERVAL).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_are_sent_one_after_the_other_over_an_uneven_link_are_not_refused() {
+    let mut turns = burst(&budget(), 2);
+    for step in 0..200 {
+        for calls in turns.chunks_mut(2) {
+            let (first, second) = calls.split_at_mut(1);
+            count_ready(first, step / 4 * 1000);
+            count_ready(second, 0);
+        }
+        sleep(PROGRESS_INTERVAL).await;
     }
 }
 
@@ -104,10 +126,10 @@ async fn new_calls_on_a_connection_do_not_hide_its_stopped_ones() {
     for interval in 0..27 {
         stopped.retain_mut(|turn| poll(turn, 0) != REFUSED);
         new.extend(requests(&account, 1, usize::from(interval % 4 == 0)));
-        count_ready(&mut new, SMALL_BYTES);
+        count_ready(&mut new, 1000);
         sleep(PROGRESS_INTERVAL).await;
     }
-    assert_eq!(poll(&mut new[0], SMALL_BYTES), READY);
+    assert_eq!(poll(&mut new[0], 1000), READY);
 }
 
 #[tokio::test(start_paused = true)]

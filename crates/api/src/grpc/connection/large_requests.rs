@@ -36,7 +36,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let CallState::Reading { caller, turn, unreleased_bytes } = state else { return };
         let len = body.announced_bytes();
         if turn.is_none() {
-            *turn = rpc.queue_request(caller, len).map(Box::new);
+            *turn = rpc.queue_request(caller, len, Instant::now()).map(Box::new);
         }
         if let Some(turn) = turn {
             match poller.poll(&mut poll_fn(|cx| turn.poll_receive(cx, body.received_bytes()))) {

@@ -93,7 +93,7 @@ impl Server {
 
     /// Waits until no call waits, and stalled ones keep nothing but the room for their bodies.
     async fn until_turns_are_free(&self) {
-        let turn_bytes = || self.metric_of("in_flight_bytes", |kind| kind != "request_bodies");
+        let turn_bytes = || self.metric_of("in_flight_bytes", |kind| !kind.ends_with("_bodies"));
         until(|| turn_bytes() + self.metric("waiting_calls") == 0).await;
     }
 
@@ -352,7 +352,7 @@ async fn requests_that_are_not_sent_completely_block_nobody_and_are_bounded() {
             other => assert_eq!(other, ("2", "etcdserver: too many requests")),
         }
     }
-    assert!((8 * MIB..17 * MIB).contains(&(done * 900_000)), "{done}");
+    assert!((8 * MIB..22 * MIB).contains(&(done * 900_000)), "{done}");
     server.stop().await;
 }
 
