@@ -99,7 +99,8 @@ impl Progress {
 }
 
 impl RequestTurn {
-    /// Queues a request of this size, which has `started` to arrive. Returns `None` if there is no limit.
+    /// Queues a request of this size, which has `started` to arrive. Returns `None` if there is no
+    /// limit.
     pub(crate) fn request(
         account: &Arc<Account>,
         client: Option<IpAddr>,

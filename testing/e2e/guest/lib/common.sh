@@ -132,7 +132,7 @@ crash() {
   for n; do eventually not is_running "$n" || exit; done
 }
 
-# Runs a command of the client against the first member. On the console, it would draw progress bars.
+# Runs a command of the client against the first member. The pipe turns progress bars off.
 ctl() {
   pintle ctl --endpoints=127.0.0.1:26010 --dial-timeout=20s --command-timeout=3m "$@" 2> >(cat >&2)
 }
