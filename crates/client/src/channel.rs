@@ -374,12 +374,13 @@ impl Inner {
     async fn pick_first(&self) -> Result<Picked, Error> {
         let mut last_error = Error::no_endpoints();
         let endpoint_count = self.subchannels().len();
-        for _ in 0..endpoint_count {
+        for attempt in 0..endpoint_count {
             let subchannel = self.current();
             if let Some(connection) = subchannel.open_connection() {
                 return Ok((subchannel, connection));
             }
             if let Policy::OneConnection { is_used } = &self.policy
+                && attempt == 0
                 && is_used.swap(true, Ordering::Relaxed)
             {
                 return Err(Error::lost("the connection has ended"));

@@ -289,7 +289,7 @@ async fn confirm(
 /// Returns the id of a server's cluster without a login. etcd 3.6 and older do not tell it.
 async fn ask_cluster_id(client: &ClusterClient) -> Result<Option<u64>, String> {
     // etcd 3.5 would write the question to the log, where it crashes members of etcd 3.4.
-    if is_older_than_3_7(client).await {
+    if is_older_than_3_7(client).await.map_err(explain)? {
         return Ok(None);
     }
     match client.read(&AuthStatusRequest {}).await {
@@ -301,14 +301,17 @@ async fn ask_cluster_id(client: &ClusterClient) -> Result<Option<u64>, String> {
 }
 
 /// Returns whether a server lacks the call `RangeStream`. Its status would need a login.
-async fn is_older_than_3_7(client: &ClusterClient) -> bool {
+async fn is_older_than_3_7(client: &ClusterClient) -> Result<bool, Error> {
     let reply = client.limit(async {
         let mut stream = client.stream(pintle_proto::rpc::RANGE_STREAM).await?;
         // If the server has refused the call already, its reply tells why.
         let _ = stream.send_last(&RangeRequest::default());
         stream.next().await
     });
-    matches!(reply.await, Err(Error::Status { code: Code::Unimplemented, .. }))
+    match reply.await {
+        Err(Error::Status { code, .. }) => Ok(code == Code::Unimplemented),
+        other => other.map(|_| false),
+    }
 }
 
 /// Returns the member list, and the id of the member that has sent it.

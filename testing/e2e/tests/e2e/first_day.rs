@@ -150,6 +150,7 @@ fn ambiguous_input_says_how_it_was_read() {
         r#"dev
         has 'Auth:    off' pintle status
         has 'no wildcard' pintle grant app '/app/*'
+        ETCDCTL_ENDPOINTS=$HOST:1,$HOST:2379 has 'authentication is off' pintle grant app /app/
         has 'TTL(90s)' pintle lock --ttl 1m30s job -- \
             sh -c 'pintle lease timetolive $(pintle lease list | tail -n 1)'
         echo '[{"key":"port","value":"8080"}]' >guessed.json
