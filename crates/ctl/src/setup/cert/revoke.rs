@@ -60,7 +60,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         }
         withdraw(&mut folder, &holder, &dir)?;
     } else if !revoked_keys(&folder, &holder.name)?.is_empty() {
-        let (Ok(result) | Err(result)) = try_revoked_keys(&folder, &holder.name).await?;
+        let (Ok(result) | Err(result)) = try_revoked_keys(context, &folder, &holder.name).await?;
         state = format!("{result}. Take those of these steps that are still open.");
     }
     if folder.register.is_complete {
@@ -101,8 +101,7 @@ async fn check(context: &mut Context, folder: &Folder, name: &str) -> Result<(),
         let dir = folder.word();
         return Err(Error::failed(format!("{dir}/revoked has no key with the name {name:?}")));
     }
-    let result = try_revoked_keys(folder, name).await?.map_err(Error::failed)?;
-    super::rotate::check_members(context, folder).await?;
+    let result = try_revoked_keys(context, folder, name).await?.map_err(Error::failed)?;
     context.write_line(format_args!("{result}."))
 }
 
@@ -120,7 +119,11 @@ fn revoked_keys(folder: &Folder, name: &str) -> Result<Vec<CertificateFile>, Err
 }
 
 /// Returns a sentence about the hosts, which is `Ok` if all refuse the revoked keys of a name.
-async fn try_revoked_keys(folder: &Folder, name: &str) -> Result<Result<String, String>, Error> {
+async fn try_revoked_keys(
+    context: &Context,
+    folder: &Folder,
+    name: &str,
+) -> Result<Result<String, String>, Error> {
     let (files, mut open) = (revoked_keys(folder, name)?, Vec::new());
     let mut paths = files.iter().flat_map(|it| [it.path.clone(), it.path.with_extension("key")]);
     if let Some(missing) = paths.find(|path| !path.exists()) {
@@ -135,9 +138,15 @@ async fn try_revoked_keys(folder: &Folder, name: &str) -> Result<Result<String, 
             }
         }
     }
-    Ok(match open.is_empty() {
-        true => Ok(format!("Every host refuses the revoked keys of {name}")),
-        false => Err(format!("These hosts accept {name}, or do not answer: {}", open.join(", "))),
+    if !open.is_empty() {
+        return Ok(Err(format!(
+            "These hosts accept {name}, or do not answer: {}",
+            open.join(", ")
+        )));
+    }
+    Ok(match super::rotate::check_members(context, folder).await {
+        Ok(()) => Ok(format!("Every host refuses the revoked keys of {name}")),
+        Err(error) => Err(format!("Some member may accept {name}, because {}", error.text)),
     })
 }
 

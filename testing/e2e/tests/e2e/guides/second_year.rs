@@ -52,6 +52,7 @@ const RETIRED_HOST: &str = "hold first/hosts/c/pki/join 10.0.0.1:2379
     pintle cert revoke prod revoked/c
     cp -r prod partial; rm -r partial/hosts/d
     refuses 'would be left out' pintle cert revoke partial revoked/c
+    pintle cert revoke partial c | grep 'may accept c'
     rm partial/revoked/c-*/pki/join.key; refuses 'is missing' pintle cert revoke partial revoked/c
     assert_withdrawn {first/hosts/c,prod/revoked/c-*}/pki/{join,peer,server}; assert_cut
     mv later output; take_steps; whole 3
