@@ -104,8 +104,6 @@ pub(crate) struct Budget {
     eager_connections: Arc<Semaphore>,
     /// A counter that rises while the turns of requests end in time, or slow ones make progress.
     queue_progress: AtomicU64,
-    /// The number of large requests so far.
-    queued_requests: AtomicU64,
     request_timeout: Duration,
     is_fair: bool,
     hasher: RandomState,
@@ -150,7 +148,6 @@ impl Budget {
             writes,
             eager_connections,
             queue_progress: AtomicU64::new(0),
-            queued_requests: AtomicU64::new(0),
             request_timeout,
             is_fair,
             hasher,

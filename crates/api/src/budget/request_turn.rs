@@ -76,7 +76,7 @@ struct Progress {
     /// The intervals without any bytes since an admitted call has last delivered some. They are
     /// counted and not timed, so that a pause of the member is not blamed on the client.
     idle_intervals: u32,
-    /// The budget's `queued_requests` when these intervals began.
+    /// The account's `queued_requests` when these intervals began.
     queued_requests: u64,
 }
 
@@ -91,7 +91,7 @@ impl Progress {
             self.idle_intervals = 0;
         }
         if self.idle_intervals == 0 {
-            self.queued_requests = account.budget.queued_requests.load(Relaxed);
+            self.queued_requests = account.queued_requests.load(Relaxed);
         }
         // The first parts of waiting calls can fill a slow link, but prove nothing about this call.
         self.idle_intervals = self.idle_intervals.saturating_add((all == earlier_all).into());
@@ -109,12 +109,10 @@ impl RequestTurn {
     ) -> Option<Self> {
         let room = account.request(Stage::RequestBodies, &client, bytes)?;
         let other_calls = account.large_requests.fetch_add(1, Relaxed);
-        account.budget.queued_requests.fetch_add(1, Relaxed);
+        account.queued_requests.fetch_add(1, Relaxed);
         let queued_bytes = room.lane().waiting_calls() * SMALL_BYTES;
         let is_queue_full = queued_bytes / 2 > room.lane().capacity();
-        // Most of a smaller request is on its way already, so a refusal would save little.
-        let may_refuse = other_calls >= ALWAYS_QUEUED_CALLS && bytes > 2 * SMALL_BYTES;
-        let phase = match is_queue_full && may_refuse {
+        let phase = match is_queue_full && other_calls >= ALWAYS_QUEUED_CALLS {
             true => Phase::Refused,
             false => Phase::Waiting { queue_progress: account.budget.queue_progress.load(Relaxed) },
         };
@@ -220,10 +218,13 @@ impl RequestTurn {
         progress.check(&self.account);
         // The calls that wait for its room then get it well before their timeouts.
         let has_stopped = PROGRESS_INTERVAL * progress.idle_intervals >= budget.request_timeout / 2;
-        let has_new_calls = budget.queued_requests.load(Relaxed) != progress.queued_requests;
+        let has_new_calls = self.account.queued_requests.load(Relaxed) != progress.queued_requests;
         let waiting_calls = self.room.lane().waiting_calls();
         if has_stopped && waiting_calls > 0 {
-            if has_new_calls || waiting_calls > self.room.waiting_calls_of_connection() {
+            // Without fair scheduling, the queue does not tell connections apart.
+            let others_wait =
+                !budget.is_fair || waiting_calls > self.room.waiting_calls_of_connection();
+            if has_new_calls || others_wait {
                 return Err(Error::TooManyRequests);
             }
             // The client pauses, so its other calls could not use the room either.

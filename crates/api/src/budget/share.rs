@@ -21,6 +21,8 @@ pub struct Account {
     pub(super) received_bytes: AtomicU64,
     /// The part of these bytes that has arrived after the calls have left the queue.
     pub(super) admitted_bytes: AtomicU64,
+    /// The number of large requests so far.
+    pub(super) queued_requests: AtomicU64,
     /// The number of large requests that wait or are in progress.
     pub(super) large_requests: AtomicUsize,
 }
@@ -32,6 +34,7 @@ impl Account {
             id,
             received_bytes: AtomicU64::new(0),
             admitted_bytes: AtomicU64::new(0),
+            queued_requests: AtomicU64::new(0),
             large_requests: AtomicUsize::new(0),
         }
     }

@@ -86,9 +86,11 @@ async fn slow_requests_of_many_hosts_leave_room_for_quick_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_pauses_alone_loses_no_call() {
-    let mut turns = requests(&budget().open_account(), 1, 50);
+async fn a_client_that_pauses_loses_no_call_while_the_others_have_room() {
+    let budget = budget();
+    let mut turns = requests(&budget.open_account(), 1, 50);
     for _ in 0..200 {
+        count_ready(&mut requests(&budget.open_account(), 2, 1), 0);
         assert!(count_ready(&mut turns, SMALL_BYTES) <= ROOM);
         sleep(PROGRESS_INTERVAL).await;
     }
