@@ -1,7 +1,8 @@
 //! The permission to receive a large request, so that a burst of them waits at the clients.
 //!
 //! Guarantee: a burst of large requests takes a bounded amount of memory, in the member and in the
-//! kernel's socket buffers, whether the clients, the network or the member are slow.
+//! kernel's socket buffers, whether the clients, the network or the member are slow. The first four
+//! calls of each connection wait outside that bound, and so do all calls over HTTP/1.
 //!
 //! A call takes two shares before its client may send the rest of the request:
 //!
