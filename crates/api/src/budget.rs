@@ -7,7 +7,7 @@
 //! and is handled, while its write is in raft, and from before its rows are read until its reply
 //! can be sent. A reply that is being sent has none; it keeps little memory instead. Shares are
 //! taken in this order, so there is no deadlock. Small calls take none. Before all these, a large
-//! request gets room for its body, which it keeps also if it arrives slowly (`request_turn`).
+//! request gets room for its body, which it keeps also if it arrives slowly (`request_room`).
 //!
 //! Short replies and long replies each have a quarter of the budget, so long ones delay no short
 //! ones. A read also holds its share while its reply is compressed. Only puts, deletes and
@@ -26,11 +26,13 @@
 //! A reply keeps rows that are overwritten while it is sent. Over gRPC without gzip, all watchers
 //! of a value above 4 KiB share it.
 //!
-//! Files in reading order: `fair_queue`, `lane`, `share`, `request_turn`, `write_window`,
-//! `write_turn`.
+//! Files in reading order: `fair_queue`, `lane`, `share`, `request_room`, `request_progress`,
+//! `request_turn`, `write_window`, `write_turn`.
 
 mod fair_queue;
 mod lane;
+mod request_progress;
+mod request_room;
 mod request_turn;
 mod share;
 mod write_turn;
@@ -49,6 +51,7 @@ use crate::metrics::register_counter;
 use lane::{Lane, LaneMetrics};
 use write_turn::Writes;
 
+pub(crate) use request_room::LargeRequest;
 pub(crate) use request_turn::RequestTurn;
 pub use share::Account;
 pub(crate) use share::Share;
@@ -83,9 +86,11 @@ pub(crate) enum Stage {
     RequestBodies,
     /// Further room for bodies, which slow senders do not get.
     QuickBodies,
+    /// The beginnings of requests that wait for room. A call that gets no share at once is refused.
+    QueuedBodies,
 }
 
-const STAGES: usize = 6;
+const STAGES: usize = 7;
 
 impl Stage {
     /// Returns the stage of a reply of this size.
@@ -117,7 +122,7 @@ impl Budget {
         request_timeout: Duration,
         registry: &Registry,
     ) -> Option<Arc<Self>> {
-        let ClientLimits { memory_bytes, fair_scheduling: is_fair, .. } = *limits;
+        let ClientLimits { memory_bytes, queue_bytes, fair_scheduling: is_fair, .. } = *limits;
         if memory_bytes.is_none() && !is_fair {
             return None;
         }
@@ -135,6 +140,7 @@ impl Budget {
             request_bytes.map(|bytes| Lane::new("requests", bytes, &metrics)),
             body_bytes.map(|bytes| Lane::new("request_bodies", bytes, &metrics)),
             request_bytes.map(|bytes| Lane::new("quick_bodies", bytes, &metrics)),
+            request_bytes.and(queue_bytes).map(|bytes| Lane::new("queued_bodies", bytes, &metrics)),
         ];
         // For dashboards and alerts that ask for it.
         register_counter(

@@ -10,9 +10,9 @@
 //! A handler is polled by the task of its connection; there is no task per call. All responses that
 //! are ready after one round of polling are sent with one write.
 //!
-//! Files in reading order: `connection`, `connection/call_lifecycle`, `connection/large_request`,
-//! `call`, `calls`, `stream`, `message`, `compression`, `metadata`, `keepalive`, `slow_replies`,
-//! `plain_http`.
+//! Files in reading order: `connection`, `connection/call_lifecycle`, `connection/large_requests`,
+//! `wide_windows`, `call`, `calls`, `stream`, `message`, `compression`, `metadata`, `keepalive`,
+//! `slow_replies`, `plain_http`.
 
 mod call;
 mod calls;
@@ -26,6 +26,7 @@ mod slow_replies;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod wide_windows;
 
 pub(crate) use connection::moving::hold_back;
 pub(crate) use connection::{ConnectionStart, serve};

@@ -16,7 +16,7 @@ use pintle_proto::opentelemetry::KeyValue;
 use prometheus::Registry;
 
 use crate::audit::SharedEffects;
-use crate::budget::{Account, RequestTurn, SMALL_BYTES};
+use crate::budget::{Account, LargeRequest, RequestTurn, SMALL_BYTES};
 use crate::metrics::{RpcFamilies, RpcMetrics};
 use crate::status::Status;
 use crate::stream_reply::StreamReply;
@@ -178,23 +178,17 @@ enum LearnerAccess {
 }
 
 impl<H> Rpc<H> {
-    /// Queues a request of this size before it is received. Returns `None` if it needs no turn.
+    /// Queues a request before it is received. Returns `None` if it needs no turn.
     pub(crate) fn queue_request(
         &self,
         caller: &Caller,
-        bytes: usize,
-        started: tokio::time::Instant,
+        request: LargeRequest,
     ) -> Option<RequestTurn> {
         // Calls of other services, such as a campaign, may wait for another client.
-        if bytes <= SMALL_BYTES || self.service != "etcdserverpb.KV" {
+        if request.bytes <= SMALL_BYTES || self.service != "etcdserverpb.KV" {
             return None;
         }
-        RequestTurn::request(
-            caller.account.as_ref()?,
-            caller.remote.map(|it| it.ip()),
-            bytes,
-            started,
-        )
+        RequestTurn::request(caller.account.as_ref()?, caller.remote.map(|it| it.ip()), request)
     }
 
     /// Returns whether a learner serves this call with this request.

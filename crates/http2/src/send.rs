@@ -164,6 +164,19 @@ impl Connection {
         self.send_window_update(key.id, more);
     }
 
+    /// Returns whether a stream has the full window regardless of the others; `None` if its request
+    /// has ended.
+    pub fn is_widened(&self, key: StreamKey) -> Option<bool> {
+        let stream = self.streams.get(key).filter(|stream| !stream.remote_closed)?;
+        let more = self.config.stream_window_bytes - self.config.narrow_window();
+        Some(stream.added_window == i64::from(more))
+    }
+
+    /// Returns the size of the full window of a stream.
+    pub fn stream_window_bytes(&self) -> usize {
+        self.config.stream_window_bytes as usize
+    }
+
     /// Returns the number of queued bytes of a stream that wait for a flow-control window.
     pub fn queued(&self, key: StreamKey) -> usize {
         self.streams.get(key).map_or(0, |stream| stream.queued)

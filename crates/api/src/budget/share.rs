@@ -3,13 +3,13 @@
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, Hash};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::task::{Context, Poll};
 
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::fair_queue::{Origin, Ticket};
 use super::lane::Lane;
+use super::request_progress::Arrivals;
 use super::{Budget, Stage};
 
 /// The use of the budget by one connection.
@@ -17,26 +17,12 @@ use super::{Budget, Stage};
 pub struct Account {
     pub(super) budget: Arc<Budget>,
     id: u64,
-    /// The bytes of large requests that have arrived.
-    pub(super) received_bytes: AtomicU64,
-    /// The part of these bytes that has arrived after the calls have left the queue.
-    pub(super) admitted_bytes: AtomicU64,
-    /// The number of large requests so far.
-    pub(super) queued_requests: AtomicU64,
-    /// The number of large requests that wait or are in progress.
-    pub(super) large_requests: AtomicUsize,
+    pub(super) arrivals: Arrivals,
 }
 
 impl Account {
     pub(super) fn new(budget: Arc<Budget>, id: u64) -> Self {
-        Self {
-            budget,
-            id,
-            received_bytes: AtomicU64::new(0),
-            admitted_bytes: AtomicU64::new(0),
-            queued_requests: AtomicU64::new(0),
-            large_requests: AtomicUsize::new(0),
-        }
+        Self { budget, id, arrivals: Arrivals::default() }
     }
 
     /// Returns whether calls wait for this stage.

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::{Response, Version, request};
+use pintle_node::Error;
 use pintle_proto::json::Schema;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,7 +17,7 @@ use super::json_values::JsonValues;
 use super::paths::Route;
 use super::stream::{self, RequestSource, StreamCall};
 use super::{headers, large_reply, reply};
-use crate::budget::{RequestTurn, SMALL_BYTES};
+use crate::budget::{LargeRequest, RequestTurn, SMALL_BYTES};
 use crate::error;
 use crate::http_body::{HttpBody, Request};
 use crate::rpc::{Caller, Kind, Rpc, Unary};
@@ -50,7 +51,10 @@ pub(super) async fn answer<H: GatewayHost>(
                 true => 0,
                 false => body_size(&request.parts, &mut values).await?,
             };
-            let mut turn = rpc.queue_request(&caller, bytes.min(host.message_bytes()), started);
+            // HTTP/1 has no windows, so the kernel may take in all of a body that nobody reads.
+            let bytes = bytes.min(host.message_bytes());
+            let size = LargeRequest { bytes, early_bytes: bytes, started };
+            let mut turn = rpc.queue_request(&caller, size);
             let message = single_message(&mut values, request.is_endless, &mut turn).await?;
             let client_gone = async {
                 match request.client_gone {
@@ -100,9 +104,14 @@ async fn single_message(
     };
     let next = poll_fn(|cx| {
         ready!(poll_turn(turn, cx, values))?;
-        values.poll_next(cx)
+        values.poll_next(cx).map(Ok)
     });
-    let message = next.await.transpose();
+    let message = match next.await {
+        Ok(message) => message.transpose(),
+        // Reading the rest would make the kernel enlarge the socket's buffer.
+        Err(error @ Error::TooManyRequests) => return Err(error.into()),
+        Err(error) => Err(error.into()),
+    };
     if message.is_err() {
         *turn = None;
     }

@@ -88,7 +88,7 @@ impl JsonValues {
         max_bytes: &mut usize,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Status>> {
-        // A call that was refused has given up its room in the budget.
+        // A call that has failed has given up its room in the budget.
         self.text = Vec::new();
         while !self.ended && *max_bytes > 0 {
             match ready!(Pin::new(&mut self.body).poll_frame(cx)) {

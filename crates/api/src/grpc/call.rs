@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
-use pintle_http2::Head;
+use pintle_http2::{Connection, Head, StreamKey};
 use tokio::time::Instant;
 
-use crate::budget::RequestTurn;
+use crate::budget::{RequestTurn, SMALL_BYTES};
 use crate::connection_info::ListenerKind;
 use crate::error;
 use crate::grpc::compression;
 use crate::grpc::message::MessageReader;
 use crate::grpc::metadata::{self, Metadata};
 use crate::grpc::stream::StreamBuffer;
+use crate::grpc::wide_windows::WideWindows;
 use crate::host::Host;
 use crate::http_body::{HttpBody, Upload};
 use crate::reply::ReplyParts;
@@ -58,15 +59,31 @@ pub(super) enum CallState {
 
 /// The body of a plain HTTP request, and the number of its bytes that the flow control window has
 /// not got back.
+#[derive(Clone)]
 pub(super) struct UploadWindow {
     pub(super) upload: Arc<Upload>,
     pub(super) bytes: usize,
+    /// The bytes that the window has got back so far.
+    released_bytes: usize,
 }
 
 impl UploadWindow {
-    /// Returns the number of bytes to give back to the window, once.
-    pub(super) fn take_consumed_bytes(&mut self) -> usize {
-        if self.upload.is_consumed() { std::mem::take(&mut self.bytes) } else { 0 }
+    /// Opens the window for as much of the body as its handler has read.
+    pub(super) fn release(
+        &mut self,
+        http2: &mut Connection,
+        wide: &mut WideWindows,
+        key: StreamKey,
+    ) {
+        if self.bytes == 0 || !self.upload.is_consumed() {
+            return;
+        }
+        self.released_bytes += self.bytes;
+        // The body of a watch is short, but never ends.
+        if self.released_bytes > SMALL_BYTES / 2 {
+            wide.widen(http2, key, usize::MAX);
+        }
+        http2.release(key, std::mem::take(&mut self.bytes));
     }
 }
 
@@ -76,7 +93,8 @@ impl<H> Call<H> {
         upload: Arc<Upload>,
         head_only: bool,
     ) -> Self {
-        let (body, upload) = (MessageReader::new(0, false), UploadWindow { upload, bytes: 0 });
+        let body = MessageReader::new(0, false);
+        let upload = UploadWindow { upload, bytes: 0, released_bytes: 0 };
         Self {
             rpc: None,
             deadline: None,

@@ -44,6 +44,7 @@ use crate::grpc::call::{Call, CallState};
 use crate::grpc::calls::{Calls, SlotPoller, WokenSlots};
 use crate::grpc::keepalive::{KeepaliveAction, KeepaliveTimer};
 use crate::grpc::slow_replies::SlowReplyLog;
+use crate::grpc::wide_windows::WideWindows;
 use crate::host::Host;
 use crate::rpc::BoxFuture;
 use crate::status::Code;
@@ -135,6 +136,7 @@ struct ConnectionLoop<IO, H> {
     host: Arc<H>,
     info: ConnectionInfo,
     http2: Connection,
+    wide_windows: WideWindows,
     /// Set while the client may send large requests before their turns, with the end of that.
     eager: Option<(OwnedSemaphorePermit, Instant)>,
     /// Input that is not parsed yet: an incomplete frame, or more while the output is full.
@@ -199,6 +201,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             host,
             info: start.info,
             http2: Connection::new(config),
+            wide_windows: WideWindows::new(now),
             eager: None,
             unparsed: start.first_bytes.to_vec(),
             has_input_left: false,
@@ -311,7 +314,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             other => other,
         };
         if count > 0 {
-            self.data_received(Instant::now());
+            self.data_received(Instant::now(), count);
         }
         // Kept input is processed even without new bytes: the output may have room again.
         self.process_input(&buffer[..kept + count]);
@@ -437,8 +440,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
         }
     }
 
-    fn data_received(&mut self, now: Instant) {
+    fn data_received(&mut self, now: Instant, bytes: usize) {
         self.keepalive.data_received(now);
+        self.wide_windows.count_received(now, bytes);
         if now.duration_since(self.last_decay) >= DECAY_INTERVAL {
             self.last_decay = now;
             self.http2.decay_useless_frames();

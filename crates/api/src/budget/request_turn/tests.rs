@@ -1,7 +1,9 @@
 use std::task::Waker;
+use std::time::Duration;
 
 use super::*;
-use crate::budget::Budget;
+use crate::budget::request_progress::PROGRESS_INTERVAL;
+use crate::budget::{Budget, SMALL_BYTES};
 use crate::limits::ClientLimits;
 
 const MIB: usize = 1 << 20;
@@ -10,17 +12,20 @@ const READY: Poll<Result<(), Error>> = Poll::Ready(Ok(()));
 const REFUSED: Poll<Result<(), Error>> = Poll::Ready(Err(Error::TooManyRequests));
 /// The requests of 1 MiB for which [`budget`] has room.
 const ROOM: usize = 16;
+const QUEUE_BYTES: usize = 40 * MIB;
 
 /// Returns the budget of a member with 128 MiB.
 fn budget() -> Arc<Budget> {
-    let limits = ClientLimits { memory_bytes: Some(4 * MIB), ..ClientLimits::default() };
+    let (memory_bytes, queue_bytes) = (Some(4 * MIB), Some(QUEUE_BYTES));
+    let limits = ClientLimits { memory_bytes, queue_bytes, ..ClientLimits::default() };
     Budget::new(&limits, TIMEOUT, &Default::default()).unwrap()
 }
 
 /// Returns requests of 1 MiB on one connection from the address `127.0.0.host`.
 fn requests(account: &Arc<Account>, host: u8, count: usize) -> Vec<RequestTurn> {
     let client = Some(IpAddr::from([127, 0, 0, host]));
-    (0..count).flat_map(|_| RequestTurn::request(account, client, MIB, Instant::now())).collect()
+    let request = LargeRequest { bytes: MIB, early_bytes: SMALL_BYTES, started: Instant::now() };
+    (0..count).flat_map(|_| RequestTurn::request(account, client, request)).collect()
 }
 
 /// Returns `count` requests on each of 18 connections from three hosts.
@@ -135,14 +140,17 @@ async fn new_calls_on_a_connection_do_not_hide_its_stopped_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_queue_refuses_only_connections_with_many_calls() {
+async fn a_full_queue_refuses_only_those_who_have_filled_it() {
     let budget = budget();
     let (flood, mut queued) = (budget.open_account(), Vec::new());
-    for _ in 0..2000 {
-        queued.extend(requests(&flood, 1, 1));
-        queued.pop_if(|turn| poll(turn, 0) == REFUSED);
-    }
-    assert_eq!(queued.len(), ROOM * 3 / 4 + 2 * ROOM * MIB / SMALL_BYTES);
-    let mut others = requests(&budget.open_account(), 1, ALWAYS_QUEUED_CALLS);
-    assert!(others.iter_mut().all(|turn| poll(turn, 0) != REFUSED));
+    let mut is_queued = |account: &Arc<Account>, host| {
+        queued.extend(requests(account, host, 1));
+        queued.pop_if(|turn| poll(turn, 0) == REFUSED).is_none()
+    };
+    let places = QUEUE_BYTES / SMALL_BYTES;
+    assert_eq!((0..2000).filter(|_| is_queued(&flood, 1)).count(), (ROOM + places) * 3 / 4);
+    let connections = (0..2000).filter(|_| is_queued(&budget.open_account(), 1));
+    assert_eq!(connections.count(), (ROOM + places) / 8);
+    let hosts = (2..=255).filter(|host| is_queued(&budget.open_account(), *host));
+    assert_eq!(hosts.count(), (ROOM + places) / 8);
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::ConnectionLoop;
 use crate::error;
-use crate::grpc::call::{self, Call, CallState, Refusal, RequestKind, UploadWindow};
+use crate::grpc::call::{self, Call, CallState, Refusal, RequestKind};
 use crate::grpc::compression;
 use crate::grpc::message::{MessageReader, prefix, prefix_of_len};
 use crate::grpc::metadata::Metadata;
@@ -161,13 +161,14 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             return self.end_call(key, status);
         }
         if let Kind::Unary(handler) = rpc.kind {
+            let bytes = message.len();
             let handler = handler(Arc::clone(&self.host), caller, message);
             if let Some(turn) = turn {
                 call.state = CallState::Unary(Box::pin(async move {
                     let _turn = turn;
                     handler.await
                 }));
-                self.expect_large_requests();
+                self.expect_large_requests(bytes);
             } else {
                 call.state = CallState::Unary(handler);
             }
@@ -196,7 +197,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             CallState::Http { answer, upload, head_only } => {
                 let head_only = *head_only;
                 let polled = poller.poll(answer);
-                release_upload(&mut self.http2, key, upload);
+                upload.release(&mut self.http2, &mut self.wide_windows, key);
                 if let Poll::Ready(response) = polled {
                     self.begin_response(key, response, head_only);
                 }
@@ -341,7 +342,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         }
         let Some((call, _)) = self.calls.get(key) else { return };
         if let CallState::Http { upload, .. } = &mut call.state {
-            let upload = UploadWindow { upload: Arc::clone(&upload.upload), bytes: upload.bytes };
+            let upload = upload.clone();
             call.state = CallState::SendingBody { body: answer, upload };
         }
         self.send_body(key);
@@ -357,7 +358,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
                 return poller.wake();
             }
             let polled = poller.poll(&mut poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)));
-            release_upload(&mut self.http2, key, upload);
+            upload.release(&mut self.http2, &mut self.wide_windows, key);
             let frame = match polled {
                 Poll::Pending => return,
                 Poll::Ready(frame) => frame,
@@ -424,15 +425,6 @@ fn send_stream_reply(
     let mut prefix = &prefix[..];
     for part in reply.parts.into_iter().chain([reply.last]) {
         http2.data(key, std::mem::take(&mut prefix), part);
-    }
-}
-
-/// Opens the window for as much of a body as its handler has read.
-fn release_upload(http2: &mut pintle_http2::Connection, key: StreamKey, upload: &mut UploadWindow) {
-    let bytes = upload.take_consumed_bytes();
-    if bytes > 0 {
-        http2.widen_window(key);
-        http2.release(key, bytes);
     }
 }
 

@@ -1,9 +1,10 @@
 //! Flow control for large requests, which wait for their turns at the client.
 //!
-//! A stream begins with a window for a small request, and gets the full one with its turn. That
-//! would cost each large request a round trip. So a few connections that have sent one become
-//! *eager*: their streams begin with the full window, until one of them has to wait, or no large
-//! request has come for a while. After such a pause, TCP needs several round trips anyway.
+//! A stream begins with a window for a small request. It gets the full one with its turn, if the
+//! link is quick enough (`wide_windows`). That would cost each large request a round trip. So a few
+//! connections that have sent one quickly become *eager*: their streams begin with the full window,
+//! until one of them is held back, or no large request has come for a while. After such a pause,
+//! TCP needs several round trips anyway.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -13,7 +14,7 @@ use pintle_http2::StreamKey;
 use tokio::time::Instant;
 
 use super::ConnectionLoop;
-use crate::budget::{SMALL_BYTES, Stage};
+use crate::budget::{LargeRequest, SMALL_BYTES, Stage};
 use crate::connection_info::ConnectionInfo;
 use crate::grpc::call::{Call, CallState};
 use crate::grpc::message::PREFIX_BYTES;
@@ -36,7 +37,9 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let CallState::Reading { caller, turn, unreleased_bytes } = state else { return };
         let len = body.announced_bytes();
         if turn.is_none() {
-            *turn = rpc.queue_request(caller, len, Instant::now()).map(Box::new);
+            let size =
+                LargeRequest { bytes: len, early_bytes: SMALL_BYTES, started: Instant::now() };
+            *turn = rpc.queue_request(caller, size).map(Box::new);
         }
         if let Some(turn) = turn {
             match poller.poll(&mut poll_fn(|cx| turn.poll_receive(cx, body.received_bytes()))) {
@@ -45,14 +48,19 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
                 Poll::Ready(Ok(())) => {}
             }
         }
-        if len > SMALL_BYTES {
-            self.http2.widen_window(key);
-        }
+        let is_held_back = len > SMALL_BYTES && !self.wide_windows.widen(&mut self.http2, key, len);
         self.http2.release(key, std::mem::take(unreleased_bytes));
+        if is_held_back {
+            self.end_eagerness();
+        }
     }
 
-    /// Spares the next large requests of this connection a round trip, if the budget allows it.
-    pub(super) fn expect_large_requests(&mut self) {
+    /// Spares the next large requests a round trip after one of this size has arrived, if the link
+    /// and the budget allow it.
+    pub(super) fn expect_large_requests(&mut self, bytes: usize) {
+        if !self.wide_windows.is_quick(&self.http2, bytes) {
+            return;
+        }
         let until = Instant::now() + EAGER_TIME;
         if let Some((_, end)) = &mut self.eager {
             *end = until;

@@ -357,6 +357,57 @@ async fn requests_that_are_not_sent_completely_block_nobody_and_are_bounded() {
 }
 
 #[tokio::test]
+async fn a_slow_link_gets_one_wide_window_and_the_other_requests_do_not_wait_for_it() {
+    let mut server = Server::with(ClientLimits::default()).await;
+    let client = server.connect(1).await;
+    let (request, mut calls) = (framed(&put("p", 1_500_000).encode_to_vec()), Vec::new());
+    for _ in 0..5 {
+        let (response, mut body) = open_call(&client, "Put", "identity").await;
+        body.send_data(request.slice(..1000), false).expect("the stream is open");
+        body.reserve_capacity(request.len());
+        call(&client, "Put", put("small", 10).encode_to_vec()).await;
+        assert_eq!(body.capacity() > 70_000, calls.is_empty());
+        calls.push((response, body));
+    }
+    for (response, mut body) in calls.into_iter().rev() {
+        body.send_data(request.slice(1000..), true).expect("the stream is open");
+        assert_eq!(status(&unblocked(finish(response)).await.1), ("0", ""));
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn json_beyond_the_queue_is_refused_without_being_read() {
+    let (memory_bytes, queue_bytes) = (Some(BUDGET), Some(4 * MIB));
+    let limits = ClientLimits { memory_bytes, queue_bytes, ..ClientLimits::default() };
+    let mut server = Server::with(limits).await;
+    let account = server.member.services.open_account().expect("there is a budget");
+    let stages = [Stage::RequestBodies, Stage::QuickBodies];
+    let held = stages.map(|stage| [1, 2].map(|other| account.request(stage, &other, usize::MAX)));
+    let mut clients = Vec::new();
+    for calls in 1..=5 {
+        let mut json = server.begin_http("POST /v3/kv/put", r#"{"key":"aw=="}"#, 900_000).await;
+        json.write_all(&vec![b' '; 70_000]).await.expect("the server reads");
+        let waiting = || server.metric_of("waiting_calls", |kind| kind == "request_bodies");
+        until(|| waiting() == calls).await;
+        clients.push(json);
+    }
+    let mut refused = server.begin_http("POST /v3/kv/put", r#"{"key":"aw=="}"#, 900_000).await;
+    refused.write_all(&vec![b' '; 70_000]).await.expect("the server reads");
+    let mut reply = String::new();
+    unblocked(refused.read_to_string(&mut reply)).await.expect("the reply is text");
+    assert!(reply.contains("etcdserver: too many requests"), "{reply}");
+    drop(held);
+    for mut json in clients {
+        json.write_all(&vec![b' '; 830_000]).await.expect("the server reads");
+        let mut reply = String::new();
+        json.read_to_string(&mut reply).await.expect("the reply is text");
+        assert!(reply.starts_with("HTTP/1.1 200"), "{reply}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn compressed_replies_that_are_not_read_delay_nobody() {
     let mut server = Server::new().await;
     let client = server.connect(1).await;

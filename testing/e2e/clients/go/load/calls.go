@@ -3,8 +3,11 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -44,6 +47,25 @@ func fill(ctx context.Context, conn *grpc.ClientConn, n int) error {
 func put(ctx context.Context, conn *grpc.ClientConn, n int) error {
 	_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: key(n % *keys), Value: value(n)})
 	return err
+}
+
+// Returns a call that makes the same put each time, through the JSON gateway of the first member.
+func jsonPut() call {
+	body := must(json.Marshal(map[string][]byte{"key": key(0), "value": value(0)}))
+	url := "http://" + strings.Split(*endpoints, ",")[0] + "/v3/kv/put"
+	client := http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: *parallel}}
+	return func(ctx context.Context, _ *grpc.ClientConn, _ int) error {
+		request := must(http.NewRequestWithContext(ctx, "POST", url, bytes.NewReader(body)))
+		response, err := client.Do(request)
+		if err != nil {
+			return err
+		}
+		reply, err := io.ReadAll(response.Body)
+		if response.StatusCode != http.StatusOK {
+			err = fmt.Errorf("%s: %s", response.Status, reply)
+		}
+		return errors.Join(err, response.Body.Close())
+	}
 }
 
 // Lengthens the log but not the db file, with a put in the branch of a txn that does not run.

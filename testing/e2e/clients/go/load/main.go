@@ -1,6 +1,6 @@
 // The client of the scenarios in testing/e2e/guest.
 //
-//	load [FLAG...] fill|put|pad|list|watch|verify
+//	load [FLAG...] fill|put|json|pad|list|watch|verify
 //	load cuts LOG MARK
 //	load replay LOG DISK FROM TO
 //
@@ -9,8 +9,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -21,7 +23,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/status"
 )
 
 var (
@@ -35,7 +36,7 @@ var (
 	conns     = flag.Int("conns", 1, "connections")
 	window    = flag.Int("window", 0, "HTTP/2 window in bytes; by default Go adapts it")
 	acks      = flag.String("acks", os.DevNull, "file with the numbers of acknowledged calls")
-	retry     = flag.Bool("retry", false, "repeat calls that are refused as too many")
+	mayRefuse = flag.Bool("may-refuse", false, "go on after calls that are refused as too many")
 	leaseTTL  = flag.Duration("lease", 0, "TTL of a lease to renew on the first connection")
 	timeLimit = flag.Duration("for", 15*time.Minute, "time limit")
 )
@@ -71,6 +72,13 @@ func connect() (pool []*grpc.ClientConn) {
 	return pool
 }
 
+// A member does not read the rest of a refused request over HTTP/1, and closes the connection.
+func isRefused(err error) bool {
+	var closed *net.OpError
+	return errors.As(err, &closed) && closed.Op != "dial" ||
+		err != nil && strings.Contains(err.Error(), "etcdserver: too many requests")
+}
+
 // Makes this many calls, and records each success in -acks. A worker ends at its first error.
 func run(ctx context.Context, call call, total int) {
 	pool := connect()
@@ -88,10 +96,9 @@ func run(ctx context.Context, call call, total int) {
 			for taken := int(next.Add(1)); taken <= total; taken = int(next.Add(1)) {
 				n := *first + taken - 1
 				err := call(ctx, conn, n)
-				for *retry && status.Convert(err).Message() == "etcdserver: too many requests" {
+				if *mayRefuse && isRefused(err) {
 					refused.Add(1)
-					time.Sleep(5 * time.Second)
-					err = call(ctx, conn, n)
+					continue
 				}
 				if err != nil {
 					failures <- err
@@ -103,7 +110,7 @@ func run(ctx context.Context, call call, total int) {
 		})
 	}
 	workers.Wait()
-	fmt.Printf("%s: %d of %d calls, %d repeated\n", flag.Arg(0), done.Load(), total, refused.Load())
+	fmt.Printf("%s: %d of %d calls, %d refused\n", flag.Arg(0), done.Load(), total, refused.Load())
 	close(failures)
 	check(<-failures)
 }
@@ -117,6 +124,8 @@ func main() {
 		run(ctx, fill, *count/keysPerTxn)
 	case "put":
 		run(ctx, put, *count)
+	case "json":
+		run(ctx, jsonPut(), *count)
 	case "pad":
 		run(ctx, pad, *count)
 	case "list":
