@@ -72,6 +72,12 @@ const CONNECTION_REQUEST_BYTES: usize = 4 << 20;
 /// The least room for the bodies of requests. A lane keeps an eighth for clients that hold nothing,
 /// which must be more than a request of the default limit, 1.5 MiB.
 const MIN_BODY_BYTES: usize = 16 << 20;
+/// The part of the member's memory for requests that wait for room. etcd keeps several copies of
+/// each whole request, so it could not serve those that are refused here.
+const QUEUE_DIVISOR: usize = 3;
+/// The part of the member's memory that the window of one connection may be. If clients send faster
+/// than the member reads, their windows fill the kernel's socket buffers.
+const CONNECTION_WINDOW_DIVISOR: usize = 512;
 
 /// A part of the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +113,7 @@ pub(crate) struct Budget {
     writes: Writes,
     /// The places for connections that may send large requests before their turns.
     eager_connections: Arc<Semaphore>,
+    max_connection_window_bytes: u32,
     /// A counter that rises while the turns of requests end in time, or slow ones make progress.
     queue_progress: AtomicU64,
     request_timeout: Duration,
@@ -122,7 +129,7 @@ impl Budget {
         request_timeout: Duration,
         registry: &Registry,
     ) -> Option<Arc<Self>> {
-        let ClientLimits { memory_bytes, queue_bytes, fair_scheduling: is_fair, .. } = *limits;
+        let ClientLimits { memory_bytes, member_bytes, fair_scheduling: is_fair, .. } = *limits;
         if memory_bytes.is_none() && !is_fair {
             return None;
         }
@@ -131,6 +138,8 @@ impl Budget {
         let writes = Writes::new(memory_bytes.unwrap_or(MAX_WINDOW_BYTES));
         let request_bytes = memory_bytes.map(|all| all.max(CONNECTION_REQUEST_BYTES));
         let body_bytes = request_bytes.map(|bytes| bytes.saturating_mul(2).max(MIN_BODY_BYTES));
+        let queue_bytes = request_bytes.and(member_bytes).map(|all| all / QUEUE_DIVISOR);
+        let window_bytes = member_bytes.unwrap_or(usize::MAX) / CONNECTION_WINDOW_DIVISOR;
         let eager_connections =
             Arc::new(Semaphore::new(request_bytes.unwrap_or(0) / CONNECTION_REQUEST_BYTES));
         let lanes = [
@@ -140,7 +149,7 @@ impl Budget {
             request_bytes.map(|bytes| Lane::new("requests", bytes, &metrics)),
             body_bytes.map(|bytes| Lane::new("request_bodies", bytes, &metrics)),
             request_bytes.map(|bytes| Lane::new("quick_bodies", bytes, &metrics)),
-            request_bytes.and(queue_bytes).map(|bytes| Lane::new("queued_bodies", bytes, &metrics)),
+            queue_bytes.map(|bytes| Lane::new("queued_bodies", bytes, &metrics)),
         ];
         // For dashboards and alerts that ask for it.
         register_counter(
@@ -153,6 +162,7 @@ impl Budget {
             lanes,
             writes,
             eager_connections,
+            max_connection_window_bytes: u32::try_from(window_bytes).unwrap_or(u32::MAX),
             queue_progress: AtomicU64::new(0),
             request_timeout,
             is_fair,

@@ -34,8 +34,8 @@ pub struct Limits {
 pub struct ClientLimits {
     /// `--request-memory-bytes`: the budget of large reads and writes in progress.
     pub memory_bytes: Option<usize>,
-    /// The memory of large requests that wait for the budget. Further ones are refused.
-    pub queue_bytes: Option<usize>,
+    /// The memory that the whole member may use. It bounds the requests that wait for the budget.
+    pub member_bytes: Option<usize>,
     /// `--fair-scheduling`: whether clients take turns for writes and large reads.
     pub fair_scheduling: bool,
     /// `--max-watches`.
@@ -48,7 +48,7 @@ impl Default for ClientLimits {
     fn default() -> Self {
         Self {
             memory_bytes: Some(64 << 20),
-            queue_bytes: None,
+            member_bytes: None,
             fair_scheduling: true,
             watches: None,
             watches_per_client: None,

@@ -44,6 +44,10 @@ pub struct Config {
 }
 
 impl Config {
+    fn connection_window(&self) -> i64 {
+        i64::from(self.connection_window_bytes).max(frame::DEFAULT_WINDOW)
+    }
+
     pub(crate) fn narrow_window(&self) -> u32 {
         self.narrow_window_bytes.unwrap_or(u32::MAX).min(self.stream_window_bytes)
     }
@@ -130,7 +134,6 @@ pub struct Connection {
     pub(crate) last_stream: u32,
     pub(crate) recent_resets: VecDeque<u32>,
     receive_window: i64,
-    window_to_return: i64,
     pub(crate) send_window: i64,
     /// The initial send window of new streams (the peer's INITIAL_WINDOW_SIZE).
     pub(crate) initial_send_window: i64,
@@ -165,8 +168,7 @@ impl Connection {
             streams: Streams::default(),
             last_stream: 0,
             recent_resets: VecDeque::new(),
-            receive_window: i64::from(config.connection_window_bytes).max(frame::DEFAULT_WINDOW),
-            window_to_return: 0,
+            receive_window: frame::DEFAULT_WINDOW,
             send_window: frame::DEFAULT_WINDOW,
             initial_send_window: frame::DEFAULT_WINDOW,
             send_table_size_update: false,
@@ -311,14 +313,21 @@ impl Connection {
             return Err(Error::Connection(code, "DATA beyond the connection window"));
         }
         self.receive_window -= len;
-        self.window_to_return += len;
-        let half = i64::from(self.config.connection_window_bytes) / 2;
-        if self.window_to_return > 0 && self.window_to_return >= half {
-            self.send_window_update(0, self.window_to_return);
-            self.receive_window += self.window_to_return;
-            self.window_to_return = 0;
+        if self.receive_window <= self.config.connection_window() / 2 {
+            self.open_connection_window(0);
         }
         Ok(())
+    }
+
+    /// Opens the connection's window to its usual size and `extra_bytes`. The extra bytes are not
+    /// renewed when the peer has used them.
+    pub fn open_connection_window(&mut self, extra_bytes: usize) {
+        let extra = i64::try_from(extra_bytes).unwrap_or(i64::MAX);
+        let window = self.config.connection_window().saturating_add(extra).min(frame::MAX_WINDOW);
+        if window > self.receive_window {
+            self.send_window_update(0, window - self.receive_window);
+            self.receive_window = window;
+        }
     }
 
     /// Handles a frame that is only valid on a stream that is or was open.
@@ -637,9 +646,6 @@ impl Connection {
             settings.push((setting::MAX_CONCURRENT_STREAMS, max_concurrent_streams));
         }
         self.send_settings(&settings);
-        let more = i64::from(self.config.connection_window_bytes) - frame::DEFAULT_WINDOW;
-        if more > 0 {
-            self.send_window_update(0, more);
-        }
+        self.open_connection_window(0);
     }
 }

@@ -172,11 +172,6 @@ impl Connection {
         Some(stream.added_window == i64::from(more))
     }
 
-    /// Returns the size of the full window of a stream.
-    pub fn stream_window_bytes(&self) -> usize {
-        self.config.stream_window_bytes as usize
-    }
-
     /// Returns the number of queued bytes of a stream that wait for a flow-control window.
     pub fn queued(&self, key: StreamKey) -> usize {
         self.streams.get(key).map_or(0, |stream| stream.queued)

@@ -30,6 +30,11 @@ impl Account {
         self.budget.lane(stage).is_some()
     }
 
+    /// Returns the bytes that a client may have on their way, besides those of admitted requests.
+    pub(crate) fn max_connection_window_bytes(&self) -> u32 {
+        self.budget.max_connection_window_bytes
+    }
+
     /// Returns the permission to send large requests before their turns, if one is free.
     pub(crate) fn try_become_eager(&self) -> Option<OwnedSemaphorePermit> {
         let waiting = |stage| self.budget.lane(stage).map(Lane::waiting_calls);

@@ -57,6 +57,9 @@ pub(super) enum CallState {
     SendingBody { body: HttpBody, upload: UploadWindow },
 }
 
+/// The size that flow control assumes for a large body of plain HTTP.
+const LARGE_BODY_BYTES: usize = 2 << 20;
+
 /// The body of a plain HTTP request, and the number of its bytes that the flow control window has
 /// not got back.
 #[derive(Clone)]
@@ -81,7 +84,7 @@ impl UploadWindow {
         self.released_bytes += self.bytes;
         // The body of a watch is short, but never ends.
         if self.released_bytes > SMALL_BYTES / 2 {
-            wide.widen(http2, key, usize::MAX);
+            wide.widen(http2, key, LARGE_BODY_BYTES);
         }
         http2.release(key, std::mem::take(&mut self.bytes));
     }

@@ -184,8 +184,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
         };
         let config = Config {
             max_concurrent_streams: concurrent_streams,
-            narrow_window_bytes: large_requests::narrow_window_bytes(&start.info),
-            ..Config::default()
+            ..large_requests::windows(&start.info)
         };
         let poller = SlotPoller::new(&woken, TIMER_SLOT);
         let stop: BoxFuture<()> = Box::pin(async move {

@@ -56,8 +56,9 @@ impl WideWindows {
             self.denied = Some(key);
             return false;
         }
-        self.streams.push((key, bytes.min(http2.stream_window_bytes())));
+        self.streams.push((key, bytes));
         http2.widen_window(key);
+        http2.open_connection_window(promised_bytes + bytes);
         true
     }
 

@@ -23,8 +23,7 @@ pub(super) fn client_limits(
     let limit = |value: u64| (value != 0).then(|| usize::try_from(value).unwrap_or(usize::MAX));
     pintle_api::ClientLimits {
         memory_bytes: limit(memory.requests),
-        // etcd would keep several copies of each whole request, so it could not serve more either.
-        queue_bytes: memory.limit.and_then(|bytes| limit(bytes / 3)),
+        member_bytes: memory.limit.and_then(limit),
         fair_scheduling: settings.flag("fair-scheduling"),
         watches: limit(settings.uint("max-watches")),
         watches_per_client: limit(settings.uint("max-watches-per-client")),

@@ -55,7 +55,7 @@ fn sizes_that_the_user_has_set_win_over_the_memory_limit() {
     let it = MemoryBudget::new(&settings, Some(128 << 20));
     assert_eq!([it.values, it.page_cache, it.recent_events, it.backup_buffer], [512 << 20; 4]);
     let limits = super::protections::client_limits(&settings, &it);
-    assert_eq!((limits.memory_bytes, limits.queue_bytes), (None, Some((128 << 20) / 3)));
+    assert_eq!((limits.memory_bytes, limits.member_bytes), (None, Some(128 << 20)));
 }
 
 #[test]

@@ -14,10 +14,10 @@ const REFUSED: Poll<Result<(), Error>> = Poll::Ready(Err(Error::TooManyRequests)
 const ROOM: usize = 16;
 const QUEUE_BYTES: usize = 40 * MIB;
 
-/// Returns the budget of a member with 128 MiB.
+/// Returns the budget of a member with about 128 MiB.
 fn budget() -> Arc<Budget> {
-    let (memory_bytes, queue_bytes) = (Some(4 * MIB), Some(QUEUE_BYTES));
-    let limits = ClientLimits { memory_bytes, queue_bytes, ..ClientLimits::default() };
+    let (memory_bytes, member_bytes) = (Some(4 * MIB), Some(3 * QUEUE_BYTES));
+    let limits = ClientLimits { memory_bytes, member_bytes, ..ClientLimits::default() };
     Budget::new(&limits, TIMEOUT, &Default::default()).unwrap()
 }
 

@@ -10,7 +10,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use pintle_http2::StreamKey;
+use pintle_http2::{Config, StreamKey};
 use tokio::time::Instant;
 
 use super::ConnectionLoop;
@@ -23,10 +23,15 @@ use crate::host::Host;
 /// The time after its last large request for which a connection stays eager.
 const EAGER_TIME: Duration = Duration::from_secs(2);
 
-/// Returns the window with which the streams of a connection begin; `None` for the full one.
-pub(super) fn narrow_window_bytes(info: &ConnectionInfo) -> Option<u32> {
-    let is_limited = info.account.as_ref()?.is_limited(Stage::Requests);
-    is_limited.then_some((PREFIX_BYTES + SMALL_BYTES) as u32)
+/// Returns the settings of a connection with the windows that its budget allows.
+pub(super) fn windows(info: &ConnectionInfo) -> Config {
+    let mut config = Config::default();
+    if let Some(account) = info.account.as_ref().filter(|it| it.is_limited(Stage::Requests)) {
+        config.narrow_window_bytes = Some((PREFIX_BYTES + SMALL_BYTES) as u32);
+        config.connection_window_bytes =
+            config.connection_window_bytes.min(account.max_connection_window_bytes());
+    }
+    config
 }
 
 impl<IO, H: Host> ConnectionLoop<IO, H> {
@@ -68,7 +73,10 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         {
             self.eager = Some((permit, until));
             self.http2.set_narrow_windows(false);
+        } else {
+            return;
         }
+        self.http2.open_connection_window(bytes);
     }
 
     pub(super) fn eager_until(&self) -> Option<Instant> {

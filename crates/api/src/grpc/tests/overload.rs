@@ -377,9 +377,35 @@ async fn a_slow_link_gets_one_wide_window_and_the_other_requests_do_not_wait_for
 }
 
 #[tokio::test]
+async fn a_connection_to_a_small_member_has_a_small_window_besides_its_admitted_requests() {
+    let limits = ClientLimits { member_bytes: Some(128 * MIB), ..ClientLimits::default() };
+    let mut server = Server::with(limits).await;
+    let client = server.connect(1).await;
+    call(&client, "Put", put("small", 10).encode_to_vec()).await;
+    let mut bodies = Vec::new();
+    for _ in 0..20 {
+        let (response, mut body) = open_call(&client, "Put", "identity").await;
+        body.reserve_capacity(60_000);
+        bodies.push((response, body));
+    }
+    // The client assigns its window to a stream when it has sent the headers.
+    let capacity = || bodies.iter().map(|(_, body)| body.capacity()).sum::<usize>();
+    until(|| capacity() > 200_000).await;
+    assert!(capacity() <= 256 << 10);
+    drop(bodies);
+
+    let request = framed(&put("p", 1_500_000).encode_to_vec());
+    let (_response, mut body) = open_call(&client, "Put", "identity").await;
+    body.send_data(request.slice(..1000), false).expect("the stream is open");
+    body.reserve_capacity(request.len());
+    until(|| body.capacity() > 300_000).await;
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn json_beyond_the_queue_is_refused_without_being_read() {
-    let (memory_bytes, queue_bytes) = (Some(BUDGET), Some(4 * MIB));
-    let limits = ClientLimits { memory_bytes, queue_bytes, ..ClientLimits::default() };
+    let (memory_bytes, member_bytes) = (Some(BUDGET), Some(12 * MIB));
+    let limits = ClientLimits { memory_bytes, member_bytes, ..ClientLimits::default() };
     let mut server = Server::with(limits).await;
     let account = server.member.services.open_account().expect("there is a budget");
     let stages = [Stage::RequestBodies, Stage::QuickBodies];
