@@ -27,10 +27,12 @@
 //! of a value above 4 KiB share it.
 //!
 //! Files in reading order: `fair_queue`, `lane`, `share`, `request_room`, `request_progress`,
-//! `request_turn`, `write_window`, `write_turn`.
+//! `request_turn`, `recent_bytes`, `connection_windows`, `write_window`, `write_turn`.
 
+mod connection_windows;
 mod fair_queue;
 mod lane;
+mod recent_bytes;
 mod request_progress;
 mod request_room;
 mod request_turn;
@@ -48,9 +50,11 @@ use tokio::sync::Semaphore;
 
 use crate::limits::ClientLimits;
 use crate::metrics::register_counter;
+use connection_windows::ConnectionWindows;
 use lane::{Lane, LaneMetrics};
 use write_turn::Writes;
 
+pub(crate) use recent_bytes::RecentBytes;
 pub(crate) use request_room::LargeRequest;
 pub(crate) use request_turn::RequestTurn;
 pub use share::Account;
@@ -72,12 +76,9 @@ const CONNECTION_REQUEST_BYTES: usize = 4 << 20;
 /// The least room for the bodies of requests. A lane keeps an eighth for clients that hold nothing,
 /// which must be more than a request of the default limit, 1.5 MiB.
 const MIN_BODY_BYTES: usize = 16 << 20;
-/// The part of the member's memory for requests that wait for room. etcd keeps several copies of
-/// each whole request, so it could not serve those that are refused here.
+/// The part of the member's memory limit for requests that wait for room. It does not follow the
+/// budget, because a member should refuse nothing for which it has the memory.
 const QUEUE_DIVISOR: usize = 3;
-/// The part of the member's memory that the window of one connection may be. If clients send faster
-/// than the member reads, their windows fill the kernel's socket buffers.
-const CONNECTION_WINDOW_DIVISOR: usize = 512;
 
 /// A part of the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,7 +114,7 @@ pub(crate) struct Budget {
     writes: Writes,
     /// The places for connections that may send large requests before their turns.
     eager_connections: Arc<Semaphore>,
-    max_connection_window_bytes: u32,
+    connection_windows: ConnectionWindows,
     /// A counter that rises while the turns of requests end in time, or slow ones make progress.
     queue_progress: AtomicU64,
     request_timeout: Duration,
@@ -138,8 +139,9 @@ impl Budget {
         let writes = Writes::new(memory_bytes.unwrap_or(MAX_WINDOW_BYTES));
         let request_bytes = memory_bytes.map(|all| all.max(CONNECTION_REQUEST_BYTES));
         let body_bytes = request_bytes.map(|bytes| bytes.saturating_mul(2).max(MIN_BODY_BYTES));
-        let queue_bytes = request_bytes.and(member_bytes).map(|all| all / QUEUE_DIVISOR);
-        let window_bytes = member_bytes.unwrap_or(usize::MAX) / CONNECTION_WINDOW_DIVISOR;
+        // Without a budget, requests have no limits at all.
+        let member_bytes = request_bytes.and(member_bytes);
+        let queue_bytes = member_bytes.map(|all| all / QUEUE_DIVISOR);
         let eager_connections =
             Arc::new(Semaphore::new(request_bytes.unwrap_or(0) / CONNECTION_REQUEST_BYTES));
         let lanes = [
@@ -162,7 +164,7 @@ impl Budget {
             lanes,
             writes,
             eager_connections,
-            max_connection_window_bytes: u32::try_from(window_bytes).unwrap_or(u32::MAX),
+            connection_windows: ConnectionWindows::new(member_bytes),
             queue_progress: AtomicU64::new(0),
             request_timeout,
             is_fair,

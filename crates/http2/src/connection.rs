@@ -314,20 +314,22 @@ impl Connection {
         }
         self.receive_window -= len;
         if self.receive_window <= self.config.connection_window() / 2 {
-            self.open_connection_window(0);
+            self.open_connection_window();
         }
         Ok(())
     }
 
-    /// Opens the connection's window to its usual size and `extra_bytes`. The extra bytes are not
-    /// renewed when the peer has used them.
-    pub fn open_connection_window(&mut self, extra_bytes: usize) {
-        let extra = i64::try_from(extra_bytes).unwrap_or(i64::MAX);
-        let window = self.config.connection_window().saturating_add(extra).min(frame::MAX_WINDOW);
-        if window > self.receive_window {
-            self.send_window_update(0, window - self.receive_window);
-            self.receive_window = window;
+    fn open_connection_window(&mut self) {
+        let more = self.config.connection_window() - self.receive_window;
+        if more > 0 {
+            self.send_window_update(0, more);
+            self.receive_window += more;
         }
+    }
+
+    /// Changes the size to which the connection's window is opened when half of it is left.
+    pub fn set_connection_window(&mut self, bytes: u32) {
+        self.config.connection_window_bytes = bytes;
     }
 
     /// Handles a frame that is only valid on a stream that is or was open.
@@ -646,6 +648,6 @@ impl Connection {
             settings.push((setting::MAX_CONCURRENT_STREAMS, max_concurrent_streams));
         }
         self.send_settings(&settings);
-        self.open_connection_window(0);
+        self.open_connection_window();
     }
 }

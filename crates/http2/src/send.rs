@@ -8,7 +8,7 @@ use crate::connection::{Connection, Phase};
 use crate::error::ErrorCode;
 use crate::frame::{self, MAX_PAYLOAD_BYTES, flag, kind};
 use crate::output::Output;
-use crate::streams::{EndOfStream, StreamKey};
+use crate::streams::{EndOfStream, RequestWindow, StreamKey};
 
 /// The output size up to which queued data is moved to the output. The rest stays with its stream,
 /// so that newer streams do not wait for all of it.
@@ -164,12 +164,14 @@ impl Connection {
         self.send_window_update(key.id, more);
     }
 
-    /// Returns whether a stream has the full window regardless of the others; `None` if its request
-    /// has ended.
-    pub fn is_widened(&self, key: StreamKey) -> Option<bool> {
-        let stream = self.streams.get(key).filter(|stream| !stream.remote_closed)?;
-        let more = self.config.stream_window_bytes - self.config.narrow_window();
-        Some(stream.added_window == i64::from(more))
+    /// Returns the kind of window with which the peer sends the request of a stream.
+    pub fn request_window(&self, key: StreamKey) -> RequestWindow {
+        let more = i64::from(self.config.stream_window_bytes - self.config.narrow_window());
+        match self.streams.get(key).filter(|stream| !stream.remote_closed) {
+            Some(stream) if stream.added_window == more => RequestWindow::Wide,
+            Some(_) => RequestWindow::Narrow,
+            None => RequestWindow::Ended,
+        }
     }
 
     /// Returns the number of queued bytes of a stream that wait for a flow-control window.

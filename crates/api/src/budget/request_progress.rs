@@ -4,8 +4,8 @@
 //! progress is added up.
 
 use std::pin::Pin;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ pub(super) struct Arrivals {
     pub(super) bytes: AtomicU64,
     /// The part of the bytes that has arrived after the calls have left the queue.
     pub(super) admitted_bytes: AtomicU64,
+    /// The most bytes that one of them has delivered.
+    pub(super) largest_bytes: AtomicUsize,
 }
 
 /// The progress of a call whose client may send.
@@ -31,8 +33,10 @@ pub(super) struct Progress {
     /// The count of bytes that the connection must reach by the next check.
     due_bytes: u64,
     check: Pin<Box<Sleep>>,
-    /// The counts of all bytes, and of those of admitted calls, at the last check.
-    checked_bytes: (u64, u64),
+    /// The count of all bytes at the last check.
+    checked_bytes: u64,
+    /// The count of the bytes of admitted calls at the last check.
+    checked_admitted_bytes: u64,
     /// The intervals without any bytes since an admitted call has last delivered some. They are
     /// counted and not timed, so that a pause of the member is not blamed on the client.
     idle_intervals: u32,
@@ -46,7 +50,8 @@ impl Progress {
             since: Instant::now(),
             due_bytes: 0,
             check: Box::pin(sleep(PROGRESS_INTERVAL)),
-            checked_bytes: (0, 0),
+            checked_bytes: 0,
+            checked_admitted_bytes: 0,
             idle_intervals: 0,
             requests_before: 0,
         }
@@ -69,16 +74,17 @@ impl Progress {
         let _ = self.check.as_mut().poll(cx);
 
         let admitted = arrivals.admitted_bytes.load(Relaxed);
-        let (earlier_bytes, earlier_admitted) =
-            std::mem::replace(&mut self.checked_bytes, (bytes, admitted));
-        if admitted != earlier_admitted {
+        if admitted != self.checked_admitted_bytes {
             self.idle_intervals = 0;
         }
         if self.idle_intervals == 0 {
             self.requests_before = arrivals.requests.load(Relaxed);
         }
         // The first parts of waiting calls can fill a slow link, but prove nothing about this call.
-        self.idle_intervals = self.idle_intervals.saturating_add((bytes == earlier_bytes).into());
+        if bytes == self.checked_bytes {
+            self.idle_intervals = self.idle_intervals.saturating_add(1);
+        }
+        (self.checked_bytes, self.checked_admitted_bytes) = (bytes, admitted);
         Poll::Ready(PROGRESS_INTERVAL * self.idle_intervals)
     }
 

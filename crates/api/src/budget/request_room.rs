@@ -26,7 +26,7 @@ pub(crate) struct LargeRequest {
     /// Its size, or the limit of requests if that is unknown.
     pub(crate) bytes: usize,
     /// The part that can arrive before it is admitted, also in the kernel's socket buffers.
-    pub(crate) early_bytes: usize,
+    pub(crate) buffered_bytes: usize,
     /// The time at which its first bytes were awaited.
     pub(crate) started: Instant,
 }
@@ -69,7 +69,8 @@ impl RequestRoom {
             }
             match self.quick_room.take_if(|room| room.poll_granted(cx).is_ready()) {
                 Some(room) => self.room = room,
-                None if self.take_place(cx) => return Poll::Pending,
+                None if self.may_become_quick(received_bytes) => return Poll::Pending,
+                None if self.try_enter_queue(cx) => return Poll::Pending,
                 None => return Poll::Ready(Err(Error::TooManyRequests)),
             }
         }
@@ -77,10 +78,16 @@ impl RequestRoom {
         Poll::Ready(Ok(()))
     }
 
+    /// Returns whether the call needs no place in the queue yet, which slow senders may have filled.
+    /// One call of each connection may hold this little, as if it were a small one.
+    fn may_become_quick(&self, received_bytes: usize) -> bool {
+        received_bytes < QUICK_BYTES && self.room.waiting_calls_of_connection() == 1
+    }
+
     /// Returns whether the call has a place in the queue.
-    fn take_place(&mut self, cx: &mut Context<'_>) -> bool {
+    fn try_enter_queue(&mut self, cx: &mut Context<'_>) -> bool {
         if self.place.is_none() {
-            let bytes = self.request.early_bytes;
+            let bytes = self.request.buffered_bytes;
             self.place = self.account.request(Stage::QueuedBodies, &self.client, bytes);
         }
         self.place.as_ref().is_none_or(|place| place.poll_granted(cx).is_ready())

@@ -72,7 +72,9 @@ impl RequestTurn {
         // The first parts of waiting requests count too, because they can fill a slow link.
         let new_bytes = received_bytes.saturating_sub(self.received_bytes) as u64;
         self.received_bytes = received_bytes;
-        self.room.account.arrivals.bytes.fetch_add(new_bytes, Relaxed);
+        let arrivals = &self.room.account.arrivals;
+        arrivals.bytes.fetch_add(new_bytes, Relaxed);
+        arrivals.largest_bytes.fetch_max(received_bytes, Relaxed);
         ready!(self.poll_queue(cx))?;
         Poll::Ready(self.check_progress(cx, new_bytes))
     }

@@ -3,9 +3,11 @@
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, Hash};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::fair_queue::{Origin, Ticket};
 use super::lane::Lane;
@@ -30,9 +32,19 @@ impl Account {
         self.budget.lane(stage).is_some()
     }
 
-    /// Returns the bytes that a client may have on their way, besides those of admitted requests.
-    pub(crate) fn max_connection_window_bytes(&self) -> u32 {
-        self.budget.max_connection_window_bytes
+    /// Returns the flow-control window with which the connection begins.
+    pub(crate) fn first_window_bytes(&self) -> u32 {
+        self.budget.connection_windows.first_window_bytes() as u32
+    }
+
+    /// Counts new input, and returns the window for a connection with this much recent input.
+    pub(crate) fn window_bytes(&self, now: Instant, new_bytes: usize, recent_bytes: usize) -> u32 {
+        self.budget.connection_windows.window_bytes(now, new_bytes, recent_bytes) as u32
+    }
+
+    /// Returns the size of the largest request that has taken a turn on this connection.
+    pub(crate) fn largest_request_bytes(&self) -> usize {
+        self.arrivals.largest_bytes.load(Relaxed)
     }
 
     /// Returns the permission to send large requests before their turns, if one is free.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::header::CONTENT_LENGTH;
-use http::{Response, Version, request};
+use http::header::{CONNECTION, CONTENT_LENGTH};
+use http::{HeaderValue, Response, Version, request};
 use pintle_node::Error;
 use pintle_proto::json::Schema;
 use tokio::time::{Instant, timeout_at};
@@ -30,6 +30,10 @@ const INLINE_ENCODE_BYTES: usize = 1 << 20;
 /// Maximum number of bytes that are read and discarded after invalid JSON.
 const DRAIN_LIMIT_BYTES: usize = 256 << 10;
 
+/// The memory of a waiting request on a new HTTP/1 connection: the beginning that was read, hyper's
+/// buffer, and the first size of a socket's buffer in Linux.
+const HTTP1_BUFFERED_BYTES: usize = 320 << 10;
+
 /// Calls the RPC of a route.
 pub(super) async fn answer<H: GatewayHost>(
     host: &Arc<H>,
@@ -51,11 +55,18 @@ pub(super) async fn answer<H: GatewayHost>(
                 true => 0,
                 false => body_size(&request.parts, &mut values).await?,
             };
-            // HTTP/1 has no windows, so the kernel may take in all of a body that nobody reads.
             let bytes = bytes.min(host.message_bytes());
-            let size = LargeRequest { bytes, early_bytes: bytes, started };
-            let mut turn = rpc.queue_request(&caller, size);
-            let message = single_message(&mut values, request.is_endless, &mut turn).await?;
+            let is_http2 = request.parts.version == Version::HTTP_2;
+            let buffered_bytes = bytes.min(max_buffered_bytes(is_http2, &caller));
+            let large_request = LargeRequest { bytes, buffered_bytes, started };
+            let mut turn = rpc.queue_request(&caller, large_request);
+            let message = match first_message(&mut values, &mut turn).await {
+                // Reading the rest would make the kernel enlarge the socket's buffer.
+                Err(Error::TooManyRequests) if !is_http2 => return Ok(refusal()),
+                Err(error) => Err(error.into()),
+                Ok(message) => message,
+            };
+            let message = finish_body(message, &mut values, request.is_endless, &mut turn).await?;
             let client_gone = async {
                 match request.client_gone {
                     Some(client_gone) => client_gone.await,
@@ -71,7 +82,8 @@ pub(super) async fn answer<H: GatewayHost>(
             return Ok(reply::success(body));
         }
         Kind::ServerStream(handler) => {
-            let message = single_message(&mut values, request.is_endless, &mut None).await?;
+            let message = first_message(&mut values, &mut None).await?;
+            let message = finish_body(message, &mut values, request.is_endless, &mut None).await?;
             (handler, RequestSource::Single(Some(message)))
         }
         Kind::Bidi(handler) => (handler, RequestSource::Body(values)),
@@ -92,26 +104,52 @@ async fn body_size(parts: &request::Parts, values: &mut JsonValues) -> Result<us
     }
 }
 
-/// Returns the first message of a body, and discards the rest of the body.
-async fn single_message(
+/// Returns the memory that a large request can take while it waits, also in the kernel.
+fn max_buffered_bytes(is_http2: bool, caller: &Caller) -> usize {
+    if is_http2 {
+        // The beginning that was read, and the narrow window after it.
+        return 2 * SMALL_BYTES;
+    }
+    // The kernel has fitted the socket's buffer to the earlier requests.
+    let largest_bytes = caller.account.as_ref().map_or(0, |it| it.largest_request_bytes());
+    HTTP1_BUFFERED_BYTES + 2 * largest_bytes
+}
+
+/// Returns the response to a request over HTTP/1 whose body is left unread.
+fn refusal() -> Response<HttpBody> {
+    let mut response = reply::error_response(&Error::TooManyRequests.into());
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+/// Ready when more of a body may be read.
+fn poll_turn(
+    turn: &mut Option<RequestTurn>,
+    cx: &mut Context<'_>,
+    values: &JsonValues,
+) -> Poll<Result<(), Error>> {
+    turn.as_mut().map_or(Poll::Ready(Ok(())), |turn| turn.poll_receive(cx, values.received_bytes()))
+}
+
+/// Reads the first message of a body. The outer error is that of a call that has got no turn.
+async fn first_message(
+    values: &mut JsonValues,
+    turn: &mut Option<RequestTurn>,
+) -> Result<Result<Bytes, Status>, Error> {
+    let next = poll_fn(|cx| {
+        ready!(poll_turn(turn, cx, values))?;
+        values.poll_next(cx).map(|message| Ok(message.unwrap_or(Ok(Bytes::new()))))
+    });
+    next.await
+}
+
+/// Discards the rest of a body after its first message, and returns that message.
+async fn finish_body(
+    message: Result<Bytes, Status>,
     values: &mut JsonValues,
     endless: bool,
     turn: &mut Option<RequestTurn>,
 ) -> Result<Bytes, Status> {
-    let poll_turn = |turn: &mut Option<RequestTurn>, cx: &mut Context<'_>, values: &JsonValues| {
-        turn.as_mut()
-            .map_or(Poll::Ready(Ok(())), |turn| turn.poll_receive(cx, values.received_bytes()))
-    };
-    let next = poll_fn(|cx| {
-        ready!(poll_turn(turn, cx, values))?;
-        values.poll_next(cx).map(Ok)
-    });
-    let message = match next.await {
-        Ok(message) => message.transpose(),
-        // Reading the rest would make the kernel enlarge the socket's buffer.
-        Err(error @ Error::TooManyRequests) => return Err(error.into()),
-        Err(error) => Err(error.into()),
-    };
     if message.is_err() {
         *turn = None;
     }
@@ -130,7 +168,7 @@ async fn single_message(
             rest?;
         }
     }
-    Ok(message?.unwrap_or_default())
+    message
 }
 
 async fn call_unary<H: GatewayHost>(

@@ -137,6 +137,8 @@ struct ConnectionLoop<IO, H> {
     info: ConnectionInfo,
     http2: Connection,
     wide_windows: WideWindows,
+    /// The input that the budget has not counted yet.
+    uncounted_bytes: usize,
     /// Set while the client may send large requests before their turns, with the end of that.
     eager: Option<(OwnedSemaphorePermit, Instant)>,
     /// Input that is not parsed yet: an incomplete frame, or more while the output is full.
@@ -201,6 +203,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             info: start.info,
             http2: Connection::new(config),
             wide_windows: WideWindows::new(now),
+            uncounted_bytes: 0,
             eager: None,
             unparsed: start.first_bytes.to_vec(),
             has_input_left: false,
@@ -441,7 +444,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
 
     fn data_received(&mut self, now: Instant, bytes: usize) {
         self.keepalive.data_received(now);
-        self.wide_windows.count_received(now, bytes);
+        self.count_input(now, bytes);
         if now.duration_since(self.last_decay) >= DECAY_INTERVAL {
             self.last_decay = now;
             self.http2.decay_useless_frames();

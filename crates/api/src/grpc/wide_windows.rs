@@ -8,73 +8,57 @@
 //! narrow windows, which are enough for a slow link. On a quick one, the number of wide windows
 //! doubles with each round trip.
 
-use std::time::Duration;
-
-use pintle_http2::{Connection, StreamKey};
+use pintle_http2::{Connection, RequestWindow, StreamKey};
 use tokio::time::Instant;
 
-/// The bytes that have arrived count for one to two of these intervals.
-const INTERVAL: Duration = Duration::from_millis(250);
+use crate::budget::RecentBytes;
+
 /// The bytes of wide windows that a connection may have however slow it is.
 const MIN_BYTES: usize = 1 << 20;
 
 /// The wide windows of one connection.
 pub(super) struct WideWindows {
+    /// The bytes that the connection has just delivered.
+    pub(super) input: RecentBytes,
     /// The streams that have got one, with the sizes of their requests. Some may have ended.
     streams: Vec<(StreamKey, usize)>,
     /// The last stream that was denied one.
     denied: Option<StreamKey>,
-    interval_start: Instant,
-    /// The bytes that have arrived in the previous interval, and in the current one.
-    received_bytes: (usize, usize),
 }
 
 impl WideWindows {
     pub(super) fn new(now: Instant) -> Self {
-        Self { streams: Vec::new(), denied: None, interval_start: now, received_bytes: (0, 0) }
-    }
-
-    /// Counts bytes that have arrived on the connection.
-    pub(super) fn count_received(&mut self, now: Instant, bytes: usize) {
-        let age = now.duration_since(self.interval_start);
-        if age >= INTERVAL {
-            let previous = if age < INTERVAL * 2 { self.received_bytes.1 } else { 0 };
-            (self.interval_start, self.received_bytes) = (now, (previous, 0));
-        }
-        self.received_bytes.1 += bytes;
+        Self { input: RecentBytes::new(now), streams: Vec::new(), denied: None }
     }
 
     /// Widens the window of a request of this size if the link is quick enough. Returns whether the
     /// stream has the full window, or needs none.
     pub(super) fn widen(&mut self, http2: &mut Connection, key: StreamKey, bytes: usize) -> bool {
-        if http2.is_widened(key) != Some(false) {
+        if http2.request_window(key) != RequestWindow::Narrow {
             return true;
         }
-        self.streams.retain(|(key, _)| http2.is_widened(*key).is_some());
+        self.streams.retain(|(key, _)| http2.request_window(*key) == RequestWindow::Wide);
         let promised_bytes: usize = self.streams.iter().map(|(_, bytes)| bytes).sum();
-        if promised_bytes >= self.recent_bytes().max(MIN_BYTES) {
+        if promised_bytes >= self.input.bytes().max(MIN_BYTES) {
             self.denied = Some(key);
             return false;
         }
         self.streams.push((key, bytes));
         http2.widen_window(key);
-        http2.open_connection_window(promised_bytes + bytes);
         true
     }
 
     /// Returns whether a request of this size has just arrived at once, and no other is held back.
-    pub(super) fn is_quick(&self, http2: &Connection, bytes: usize) -> bool {
-        let is_holding_back = self.denied.is_some_and(|key| http2.is_widened(key) == Some(false));
-        self.recent_bytes() >= bytes && !is_holding_back
-    }
-
-    fn recent_bytes(&self) -> usize {
-        self.received_bytes.0 + self.received_bytes.1
+    pub(super) fn keeps_up(&self, http2: &Connection, bytes: usize) -> bool {
+        let is_narrow = |key| http2.request_window(key) == RequestWindow::Narrow;
+        self.input.bytes() >= bytes && !self.denied.is_some_and(is_narrow)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use pintle_http2::{Config, ErrorCode, Event, PREFACE};
 
     use super::*;
@@ -100,26 +84,26 @@ mod tests {
     fn wide_windows_add_up_to_what_has_just_arrived() {
         let ((mut http2, keys), start) = (connection(), Instant::now());
         let mut wide = WideWindows::new(start);
-        let mut count_wide = |intervals: u32, bytes| {
-            wide.count_received(start + INTERVAL * intervals, bytes);
+        let mut count_wide = |millis, bytes| {
+            wide.input.add(start + Duration::from_millis(millis), bytes);
             keys.iter().filter(|key| wide.widen(&mut http2, **key, MIB)).count()
         };
         assert_eq!(count_wide(0, MIB), 1);
-        assert_eq!(count_wide(2, MIB), 1);
-        assert_eq!(count_wide(3, 2 * MIB), 3);
-        assert_eq!(count_wide(4, 2 * MIB), 4);
-        assert_eq!(count_wide(4, 50 * MIB), 20);
+        assert_eq!(count_wide(500, MIB), 1);
+        assert_eq!(count_wide(750, 2 * MIB), 3);
+        assert_eq!(count_wide(1000, 2 * MIB), 4);
+        assert_eq!(count_wide(1000, 50 * MIB), 20);
     }
 
     #[test]
-    fn a_connection_is_not_quick_while_a_request_is_held_back() {
+    fn a_connection_does_not_keep_up_while_a_request_is_held_back() {
         let ((mut http2, keys), start) = (connection(), Instant::now());
         let mut wide = WideWindows::new(start);
-        wide.count_received(start, MIB);
-        assert!(wide.is_quick(&http2, MIB) && !wide.is_quick(&http2, MIB + 1));
+        wide.input.add(start, MIB);
+        assert!(wide.keeps_up(&http2, MIB) && !wide.keeps_up(&http2, MIB + 1));
         assert!(wide.widen(&mut http2, keys[0], MIB) && !wide.widen(&mut http2, keys[1], MIB));
         http2.reset(keys[0], ErrorCode::CANCEL);
-        assert!(!wide.is_quick(&http2, MIB));
-        assert!(wide.widen(&mut http2, keys[1], MIB) && wide.is_quick(&http2, MIB));
+        assert!(!wide.keeps_up(&http2, MIB));
+        assert!(wide.widen(&mut http2, keys[1], MIB) && wide.keeps_up(&http2, MIB));
     }
 }

@@ -24,7 +24,7 @@ fn budget() -> Arc<Budget> {
 /// Returns requests of 1 MiB on one connection from the address `127.0.0.host`.
 fn requests(account: &Arc<Account>, host: u8, count: usize) -> Vec<RequestTurn> {
     let client = Some(IpAddr::from([127, 0, 0, host]));
-    let request = LargeRequest { bytes: MIB, early_bytes: SMALL_BYTES, started: Instant::now() };
+    let request = LargeRequest { bytes: MIB, buffered_bytes: SMALL_BYTES, started: Instant::now() };
     (0..count).flat_map(|_| RequestTurn::request(account, client, request)).collect()
 }
 
@@ -143,9 +143,12 @@ async fn new_calls_on_a_connection_do_not_hide_its_stopped_ones() {
 async fn a_full_queue_refuses_only_those_who_have_filled_it() {
     let budget = budget();
     let (flood, mut queued) = (budget.open_account(), Vec::new());
+    let quick =
+        (0..2).map(|host| budget.open_account().request(Stage::QuickBodies, &host, 4 * MIB));
+    let quick: Vec<_> = quick.collect();
     let mut is_queued = |account: &Arc<Account>, host| {
         queued.extend(requests(account, host, 1));
-        queued.pop_if(|turn| poll(turn, 0) == REFUSED).is_none()
+        queued.pop_if(|turn| poll(turn, SMALL_BYTES) == REFUSED).is_none()
     };
     let places = QUEUE_BYTES / SMALL_BYTES;
     assert_eq!((0..2000).filter(|_| is_queued(&flood, 1)).count(), (ROOM + places) * 3 / 4);
@@ -153,4 +156,19 @@ async fn a_full_queue_refuses_only_those_who_have_filled_it() {
     assert_eq!(connections.count(), (ROOM + places) / 8);
     let hosts = (2..=255).filter(|host| is_queued(&budget.open_account(), *host));
     assert_eq!(hosts.count(), (ROOM + places) / 8);
+    drop(quick);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quick_request_passes_a_queue_that_slow_ones_have_filled() {
+    let budget = budget();
+    let mut slow = Vec::from_iter((0..200).flat_map(|n| requests(&budget.open_account(), n, 5)));
+    for _ in 0..20 {
+        slow.retain_mut(|turn| poll(turn, 1000) != REFUSED);
+        sleep(PROGRESS_INTERVAL / 2).await;
+    }
+    assert!(slow.len() < 1000);
+    let mut quick = requests(&budget.open_account(), 1, 1);
+    assert_eq!(poll(&mut quick[0], 1000), Poll::Pending);
+    assert_eq!(poll(&mut quick[0], SMALL_BYTES), READY);
 }

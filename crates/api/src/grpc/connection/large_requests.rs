@@ -28,13 +28,26 @@ pub(super) fn windows(info: &ConnectionInfo) -> Config {
     let mut config = Config::default();
     if let Some(account) = info.account.as_ref().filter(|it| it.is_limited(Stage::Requests)) {
         config.narrow_window_bytes = Some((PREFIX_BYTES + SMALL_BYTES) as u32);
-        config.connection_window_bytes =
-            config.connection_window_bytes.min(account.max_connection_window_bytes());
+        config.connection_window_bytes = account.first_window_bytes();
     }
     config
 }
 
 impl<IO, H: Host> ConnectionLoop<IO, H> {
+    /// Counts input, and adapts the connection's window to it.
+    pub(super) fn count_input(&mut self, now: Instant, bytes: usize) {
+        let input = &mut self.wide_windows.input;
+        input.add(now, bytes);
+        self.uncounted_bytes += bytes;
+        // The budget's count has a lock, which small requests should rarely take.
+        if self.uncounted_bytes >= SMALL_BYTES / 2
+            && let Some(account) = &self.info.account
+        {
+            let new_bytes = std::mem::take(&mut self.uncounted_bytes);
+            self.http2.set_connection_window(account.window_bytes(now, new_bytes, input.bytes()));
+        }
+    }
+
     /// Lets the client send the rest of an incomplete request, unless that must wait for its turn.
     pub(super) fn continue_request(&mut self, key: StreamKey) {
         let Some((call, poller)) = self.calls.get(key) else { return };
@@ -42,9 +55,9 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let CallState::Reading { caller, turn, unreleased_bytes } = state else { return };
         let len = body.announced_bytes();
         if turn.is_none() {
-            let size =
-                LargeRequest { bytes: len, early_bytes: SMALL_BYTES, started: Instant::now() };
-            *turn = rpc.queue_request(caller, size).map(Box::new);
+            let request =
+                LargeRequest { bytes: len, buffered_bytes: SMALL_BYTES, started: Instant::now() };
+            *turn = rpc.queue_request(caller, request).map(Box::new);
         }
         if let Some(turn) = turn {
             match poller.poll(&mut poll_fn(|cx| turn.poll_receive(cx, body.received_bytes()))) {
@@ -63,7 +76,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
     /// Spares the next large requests a round trip after one of this size has arrived, if the link
     /// and the budget allow it.
     pub(super) fn expect_large_requests(&mut self, bytes: usize) {
-        if !self.wide_windows.is_quick(&self.http2, bytes) {
+        if !self.wide_windows.keeps_up(&self.http2, bytes) {
             return;
         }
         let until = Instant::now() + EAGER_TIME;
@@ -73,10 +86,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         {
             self.eager = Some((permit, until));
             self.http2.set_narrow_windows(false);
-        } else {
-            return;
         }
-        self.http2.open_connection_window(bytes);
     }
 
     pub(super) fn eager_until(&self) -> Option<Instant> {

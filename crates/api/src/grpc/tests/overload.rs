@@ -377,7 +377,7 @@ async fn a_slow_link_gets_one_wide_window_and_the_other_requests_do_not_wait_for
 }
 
 #[tokio::test]
-async fn a_connection_to_a_small_member_has_a_small_window_besides_its_admitted_requests() {
+async fn a_connection_to_a_small_member_has_a_small_window_until_it_is_busy() {
     let limits = ClientLimits { member_bytes: Some(128 * MIB), ..ClientLimits::default() };
     let mut server = Server::with(limits).await;
     let client = server.connect(1).await;
@@ -394,8 +394,9 @@ async fn a_connection_to_a_small_member_has_a_small_window_besides_its_admitted_
     assert!(capacity() <= 256 << 10);
     drop(bodies);
 
-    let request = framed(&put("p", 1_500_000).encode_to_vec());
+    call(&client, "Put", put("large", 1_500_000).encode_to_vec()).await;
     let (_response, mut body) = open_call(&client, "Put", "identity").await;
+    let request = framed(&put("p", 1_500_000).encode_to_vec());
     body.send_data(request.slice(..1000), false).expect("the stream is open");
     body.reserve_capacity(request.len());
     until(|| body.capacity() > 300_000).await;
@@ -404,7 +405,7 @@ async fn a_connection_to_a_small_member_has_a_small_window_besides_its_admitted_
 
 #[tokio::test]
 async fn json_beyond_the_queue_is_refused_without_being_read() {
-    let (memory_bytes, member_bytes) = (Some(BUDGET), Some(12 * MIB));
+    let (memory_bytes, member_bytes) = (Some(BUDGET), Some(5 * MIB));
     let limits = ClientLimits { memory_bytes, member_bytes, ..ClientLimits::default() };
     let mut server = Server::with(limits).await;
     let account = server.member.services.open_account().expect("there is a budget");
@@ -418,11 +419,14 @@ async fn json_beyond_the_queue_is_refused_without_being_read() {
         until(|| waiting() == calls).await;
         clients.push(json);
     }
-    let mut refused = server.begin_http("POST /v3/kv/put", r#"{"key":"aw=="}"#, 900_000).await;
-    refused.write_all(&vec![b' '; 70_000]).await.expect("the server reads");
+    let mut refused = server.open(1);
+    let head = "POST /v3/kv/put HTTP/1.1\r\nContent-Length: 900000\r\n\r\n";
+    let beginning = head.to_owned() + &" ".repeat(70_000);
+    refused.write_all(beginning.as_bytes()).await.expect("the server reads");
     let mut reply = String::new();
     unblocked(refused.read_to_string(&mut reply)).await.expect("the reply is text");
     assert!(reply.contains("etcdserver: too many requests"), "{reply}");
+    assert!(reply.contains("Connection: close"), "{reply}");
     drop(held);
     for mut json in clients {
         json.write_all(&vec![b' '; 830_000]).await.expect("the server reads");

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strconv"
@@ -75,7 +76,10 @@ func connect() (pool []*grpc.ClientConn) {
 // A member does not read the rest of a refused request over HTTP/1, and closes the connection.
 func isRefused(err error) bool {
 	var closed *net.OpError
-	return errors.As(err, &closed) && closed.Op != "dial" ||
+	if errors.As(err, &closed) {
+		return closed.Op != "dial"
+	}
+	return errors.Is(err, io.EOF) ||
 		err != nil && strings.Contains(err.Error(), "etcdserver: too many requests")
 }
 
