@@ -27,12 +27,11 @@
 //! of a value above 4 KiB share it.
 //!
 //! Files in reading order: `fair_queue`, `lane`, `share`, `request_room`, `request_progress`,
-//! `request_turn`, `recent_bytes`, `connection_windows`, `write_window`, `write_turn`.
+//! `request_turn`, `connection_window`, `write_window`, `write_turn`.
 
-mod connection_windows;
+mod connection_window;
 mod fair_queue;
 mod lane;
-mod recent_bytes;
 mod request_progress;
 mod request_room;
 mod request_turn;
@@ -50,11 +49,11 @@ use tokio::sync::Semaphore;
 
 use crate::limits::ClientLimits;
 use crate::metrics::register_counter;
-use connection_windows::ConnectionWindows;
+use connection_window::WindowSizes;
 use lane::{Lane, LaneMetrics};
 use write_turn::Writes;
 
-pub(crate) use recent_bytes::RecentBytes;
+pub(crate) use connection_window::ConnectionWindow;
 pub(crate) use request_room::LargeRequest;
 pub(crate) use request_turn::RequestTurn;
 pub use share::Account;
@@ -114,7 +113,8 @@ pub(crate) struct Budget {
     writes: Writes,
     /// The places for connections that may send large requests before their turns.
     eager_connections: Arc<Semaphore>,
-    connection_windows: ConnectionWindows,
+    /// `None` if all connections have the full window.
+    window_sizes: Option<WindowSizes>,
     /// A counter that rises while the turns of requests end in time, or slow ones make progress.
     queue_progress: AtomicU64,
     request_timeout: Duration,
@@ -164,7 +164,7 @@ impl Budget {
             lanes,
             writes,
             eager_connections,
-            connection_windows: ConnectionWindows::new(member_bytes),
+            window_sizes: member_bytes.and_then(WindowSizes::of_limit),
             queue_progress: AtomicU64::new(0),
             request_timeout,
             is_fair,

@@ -11,8 +11,8 @@
 //! are ready after one round of polling are sent with one write.
 //!
 //! Files in reading order: `connection`, `connection/call_lifecycle`, `connection/large_requests`,
-//! `wide_windows`, `call`, `calls`, `stream`, `message`, `compression`, `metadata`, `keepalive`,
-//! `slow_replies`, `plain_http`.
+//! `wide_windows`, `recent_bytes`, `call`, `calls`, `stream`, `message`, `compression`, `metadata`,
+//! `keepalive`, `slow_replies`, `plain_http`.
 
 mod call;
 mod calls;
@@ -22,6 +22,7 @@ mod keepalive;
 mod message;
 mod metadata;
 mod plain_http;
+mod recent_bytes;
 mod slow_replies;
 mod stream;
 #[cfg(test)]

@@ -165,6 +165,8 @@ pub(crate) struct Upload {
 struct Content {
     parts: VecDeque<Bytes>,
     ended: bool,
+    /// Whether the handler has asked for more since the last part arrived.
+    is_awaited: bool,
 }
 
 impl Upload {
@@ -179,12 +181,19 @@ impl Upload {
 
     /// Adds data.
     pub(crate) fn put(&self, part: Bytes) {
-        self.content().parts.push_back(part);
+        let mut content = self.content();
+        content.parts.push_back(part);
+        content.is_awaited = false;
     }
 
     /// Notes that the body is complete.
     pub(crate) fn end(&self) {
         self.content().ended = true;
+    }
+
+    /// Returns whether the handler waits for more data.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.content().is_awaited
     }
 
     /// Returns whether the handler has taken all data.
@@ -217,7 +226,10 @@ impl Body for UploadReader {
         match content.parts.pop_front() {
             Some(part) => Poll::Ready(Some(Ok(Frame::data(part)))),
             None if content.ended => Poll::Ready(None),
-            None => Poll::Pending,
+            None => {
+                content.is_awaited = true;
+                Poll::Pending
+            }
         }
     }
 }

@@ -327,6 +327,11 @@ impl Connection {
         }
     }
 
+    /// Returns the bytes that the connection's window still allows the peer to send.
+    pub fn unused_window_bytes(&self) -> usize {
+        self.receive_window as usize
+    }
+
     /// Changes the size to which the connection's window is opened when half of it is left.
     pub fn set_connection_window(&mut self, bytes: u32) {
         self.config.connection_window_bytes = bytes;

@@ -62,14 +62,15 @@ impl RequestRoom {
         received_bytes: usize,
     ) -> Poll<Result<(), Error>> {
         if self.room.poll_granted(cx).is_pending() {
-            let is_quick =
-                received_bytes >= QUICK_BYTES && self.request.started.elapsed() < PROGRESS_INTERVAL;
+            let is_new = self.request.started.elapsed() < PROGRESS_INTERVAL;
+            let is_quick = is_new && received_bytes >= QUICK_BYTES;
             if is_quick && self.quick_room.is_none() {
                 self.quick_room = self.request_share(Stage::QuickBodies);
             }
             match self.quick_room.take_if(|room| room.poll_granted(cx).is_ready()) {
                 Some(room) => self.room = room,
-                None if self.may_become_quick(received_bytes) => return Poll::Pending,
+                // It may still prove quick, and so pass a queue that slow calls have filled.
+                None if is_new && !is_quick && self.waits_alone() => return Poll::Pending,
                 None if self.try_enter_queue(cx) => return Poll::Pending,
                 None => return Poll::Ready(Err(Error::TooManyRequests)),
             }
@@ -78,10 +79,9 @@ impl RequestRoom {
         Poll::Ready(Ok(()))
     }
 
-    /// Returns whether the call needs no place in the queue yet, which slow senders may have filled.
-    /// One call of each connection may hold this little, as if it were a small one.
-    fn may_become_quick(&self, received_bytes: usize) -> bool {
-        received_bytes < QUICK_BYTES && self.room.waiting_calls_of_connection() == 1
+    /// Returns whether no other call of the connection waits for room.
+    fn waits_alone(&self) -> bool {
+        self.room.waiting_calls_of_connection() == 1
     }
 
     /// Returns whether the call has a place in the queue.

@@ -7,12 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
 
 use super::fair_queue::{Origin, Ticket};
 use super::lane::Lane;
 use super::request_progress::Arrivals;
-use super::{Budget, Stage};
+use super::{Budget, ConnectionWindow, Stage};
 
 /// The use of the budget by one connection.
 #[derive(Debug)]
@@ -32,14 +31,9 @@ impl Account {
         self.budget.lane(stage).is_some()
     }
 
-    /// Returns the flow-control window with which the connection begins.
-    pub(crate) fn first_window_bytes(&self) -> u32 {
-        self.budget.connection_windows.first_window_bytes() as u32
-    }
-
-    /// Counts new input, and returns the window for a connection with this much recent input.
-    pub(crate) fn window_bytes(&self, now: Instant, new_bytes: usize, recent_bytes: usize) -> u32 {
-        self.budget.connection_windows.window_bytes(now, new_bytes, recent_bytes) as u32
+    /// Returns the flow-control window of the connection; `None` if it can have the full one.
+    pub(crate) fn open_window(&self) -> Option<ConnectionWindow> {
+        Some(self.budget.window_sizes.as_ref()?.open())
     }
 
     /// Returns the size of the largest request that has taken a turn on this connection.

@@ -95,11 +95,11 @@ pub(super) async fn answer<H: GatewayHost>(
 }
 
 /// Returns the size with which a body counts in the budget. Its beginning is read first, so that a
-/// client that sends nothing takes no turn. Over HTTP/2, that would open the window for the rest.
+/// client that sends nothing takes no turn, and a quick one can be told from a slow one.
 async fn body_size(parts: &request::Parts, values: &mut JsonValues) -> Result<usize, Status> {
     let length = parts.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
     match length {
-        Some(bytes) if bytes <= SMALL_BYTES || parts.version == Version::HTTP_2 => Ok(bytes),
+        Some(bytes) if bytes <= SMALL_BYTES => Ok(bytes),
         _ => Ok(length.unwrap_or(poll_fn(|cx| values.poll_size(cx)).await?)),
     }
 }

@@ -57,7 +57,7 @@ pub(super) enum CallState {
     SendingBody { body: HttpBody, upload: UploadWindow },
 }
 
-/// The size that flow control assumes for a large body without `Content-Length`.
+/// The size that flow control assumes for a large body of plain HTTP.
 const LARGE_BODY_BYTES: usize = 1 << 20;
 
 /// The body of a plain HTTP request, and the number of its bytes that the flow control window has
@@ -68,7 +68,6 @@ pub(super) struct UploadWindow {
     pub(super) bytes: usize,
     /// The bytes that the window has got back so far.
     released_bytes: usize,
-    content_length: Option<usize>,
 }
 
 impl UploadWindow {
@@ -79,17 +78,14 @@ impl UploadWindow {
         wide: &mut WideWindows,
         key: StreamKey,
     ) {
-        if self.bytes == 0 || !self.upload.is_consumed() {
-            return;
+        if self.upload.is_consumed() {
+            self.released_bytes += self.bytes;
+            http2.release(key, std::mem::take(&mut self.bytes));
         }
-        self.released_bytes += self.bytes;
-        // The gateway reads the beginning of a body without a length before the call has its turn.
-        let is_read_on = self.released_bytes > SMALL_BYTES / 2 * 3;
-        let size = self.content_length.or(is_read_on.then_some(LARGE_BODY_BYTES));
-        if let Some(size) = size.filter(|size| *size > SMALL_BYTES) {
-            wide.widen(http2, key, size);
+        // The gateway reads this much of a body, and asks for more when the call has its turn.
+        if self.released_bytes > SMALL_BYTES && self.upload.is_awaited() {
+            wide.widen(http2, key, LARGE_BODY_BYTES);
         }
-        http2.release(key, std::mem::take(&mut self.bytes));
     }
 }
 
@@ -97,13 +93,10 @@ impl<H> Call<H> {
     pub(super) fn http(
         answer: BoxFuture<Response<HttpBody>>,
         upload: Arc<Upload>,
-        head: &Head,
+        head_only: bool,
     ) -> Self {
-        let head_only = head.method == "HEAD";
-        let length = head.field("content-length");
-        let content_length = length.and_then(|it| str::from_utf8(it).ok()?.parse().ok());
         let body = MessageReader::new(0, false);
-        let upload = UploadWindow { upload, bytes: 0, released_bytes: 0, content_length };
+        let upload = UploadWindow { upload, bytes: 0, released_bytes: 0 };
         Self {
             rpc: None,
             deadline: None,

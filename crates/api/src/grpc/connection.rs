@@ -38,6 +38,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
+use crate::budget::ConnectionWindow;
 use crate::connection_info::ConnectionInfo;
 use crate::error;
 use crate::grpc::call::{Call, CallState};
@@ -137,8 +138,8 @@ struct ConnectionLoop<IO, H> {
     info: ConnectionInfo,
     http2: Connection,
     wide_windows: WideWindows,
-    /// The input that the budget has not counted yet.
-    uncounted_bytes: usize,
+    /// `None` if the connection always has the full window.
+    window: Option<ConnectionWindow>,
     /// Set while the client may send large requests before their turns, with the end of that.
     eager: Option<(OwnedSemaphorePermit, Instant)>,
     /// Input that is not parsed yet: an incomplete frame, or more while the output is full.
@@ -184,9 +185,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             0 => u32::MAX,
             limit => limit,
         };
+        let mut window = start.info.account.as_ref().and_then(|it| it.open_window());
         let config = Config {
             max_concurrent_streams: concurrent_streams,
-            ..large_requests::windows(&start.info)
+            ..large_requests::windows(&start.info, &mut window)
         };
         let poller = SlotPoller::new(&woken, TIMER_SLOT);
         let stop: BoxFuture<()> = Box::pin(async move {
@@ -203,7 +205,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             info: start.info,
             http2: Connection::new(config),
             wide_windows: WideWindows::new(now),
-            uncounted_bytes: 0,
+            window,
             eager: None,
             unparsed: start.first_bytes.to_vec(),
             has_input_left: false,

@@ -11,7 +11,7 @@
 use pintle_http2::{Connection, RequestWindow, StreamKey};
 use tokio::time::Instant;
 
-use crate::budget::RecentBytes;
+use crate::grpc::recent_bytes::RecentBytes;
 
 /// The bytes of wide windows that a connection may have however slow it is.
 const MIN_BYTES: usize = 1 << 20;

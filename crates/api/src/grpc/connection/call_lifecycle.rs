@@ -33,6 +33,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
     pub(super) fn begin(&mut self, key: StreamKey, end: bool) {
         match call::classify(&*self.host, self.info.listener_kind, self.http2.head()) {
             RequestKind::Http => {
+                let head_only = self.http2.head().method == "HEAD";
                 let host = Arc::clone(&self.host);
                 let upload = Arc::new(Upload::default());
                 if end {
@@ -40,7 +41,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
                 }
                 let head = self.http2.head();
                 let answer = plain_http::answer(host, &self.info, head, upload.reader());
-                self.calls.insert(key, Call::http(answer, upload, head));
+                self.calls.insert(key, Call::http(answer, upload, head_only));
                 self.poll_call(key);
             }
             RequestKind::Refused(refusal) => self.refuse(key, refusal),

@@ -14,7 +14,7 @@ use pintle_http2::{Config, StreamKey};
 use tokio::time::Instant;
 
 use super::ConnectionLoop;
-use crate::budget::{LargeRequest, SMALL_BYTES, Stage};
+use crate::budget::{ConnectionWindow, LargeRequest, SMALL_BYTES, Stage};
 use crate::connection_info::ConnectionInfo;
 use crate::grpc::call::{Call, CallState};
 use crate::grpc::message::PREFIX_BYTES;
@@ -24,11 +24,13 @@ use crate::host::Host;
 const EAGER_TIME: Duration = Duration::from_secs(2);
 
 /// Returns the settings of a connection with the windows that its budget allows.
-pub(super) fn windows(info: &ConnectionInfo) -> Config {
+pub(super) fn windows(info: &ConnectionInfo, window: &mut Option<ConnectionWindow>) -> Config {
     let mut config = Config::default();
-    if let Some(account) = info.account.as_ref().filter(|it| it.is_limited(Stage::Requests)) {
+    if info.account.as_ref().is_some_and(|it| it.is_limited(Stage::Requests)) {
         config.narrow_window_bytes = Some((PREFIX_BYTES + SMALL_BYTES) as u32);
-        config.connection_window_bytes = account.first_window_bytes();
+    }
+    if let Some(window) = window {
+        config.connection_window_bytes = window.adapt(0, 0);
     }
     config
 }
@@ -38,13 +40,9 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
     pub(super) fn count_input(&mut self, now: Instant, bytes: usize) {
         let input = &mut self.wide_windows.input;
         input.add(now, bytes);
-        self.uncounted_bytes += bytes;
-        // The budget's count has a lock, which small requests should rarely take.
-        if self.uncounted_bytes >= SMALL_BYTES / 2
-            && let Some(account) = &self.info.account
-        {
-            let new_bytes = std::mem::take(&mut self.uncounted_bytes);
-            self.http2.set_connection_window(account.window_bytes(now, new_bytes, input.bytes()));
+        if let Some(window) = &mut self.window {
+            let bytes = window.adapt(input.bytes(), self.http2.unused_window_bytes());
+            self.http2.set_connection_window(bytes);
         }
     }
 

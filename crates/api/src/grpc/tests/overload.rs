@@ -377,7 +377,7 @@ async fn a_slow_link_gets_one_wide_window_and_the_other_requests_do_not_wait_for
 }
 
 #[tokio::test]
-async fn a_connection_to_a_small_member_has_a_small_window_until_it_is_busy() {
+async fn a_connection_to_a_small_member_begins_with_a_small_window() {
     let limits = ClientLimits { member_bytes: Some(128 * MIB), ..ClientLimits::default() };
     let mut server = Server::with(limits).await;
     let client = server.connect(1).await;
@@ -392,14 +392,28 @@ async fn a_connection_to_a_small_member_has_a_small_window_until_it_is_busy() {
     let capacity = || bodies.iter().map(|(_, body)| body.capacity()).sum::<usize>();
     until(|| capacity() > 200_000).await;
     assert!(capacity() <= 256 << 10);
-    drop(bodies);
+    server.stop().await;
+}
 
-    call(&client, "Put", put("large", 1_500_000).encode_to_vec()).await;
-    let (_response, mut body) = open_call(&client, "Put", "identity").await;
-    let request = framed(&put("p", 1_500_000).encode_to_vec());
-    body.send_data(request.slice(..1000), false).expect("the stream is open");
-    body.reserve_capacity(request.len());
+#[tokio::test]
+async fn json_over_http2_gets_a_wide_window_only_with_its_turn() {
+    let mut server = Server::new().await;
+    let client = server.connect(1).await;
+    let account = server.member.services.open_account().expect("there is a budget");
+    let held = [1, 2].map(|other| account.request(Stage::Requests, &other, BUDGET));
+    let text = Bytes::from(format!(r#"{{"key":"aw==","value":"{}"}}"#, "A".repeat(900_000)));
+    let request = Request::post("http://localhost/v3/kv/put").body(()).expect("a valid request");
+    let mut sender = client.clone().ready().await.expect("the connection is open");
+    let (response, mut body) = sender.send_request(request, false).expect("it is accepted");
+    body.send_data(text.slice(..70_000), false).expect("the stream is open");
+    body.reserve_capacity(text.len());
+    server.until_waiting(1).await;
+    call(&client, "Put", put("small", 10).encode_to_vec()).await;
+    assert!(body.capacity() < 70_000);
+    drop(held);
     until(|| body.capacity() > 300_000).await;
+    body.send_data(text.slice(70_000..), true).expect("the stream is open");
+    assert_eq!(response.await.expect("the reply begins").status(), 200);
     server.stop().await;
 }
 

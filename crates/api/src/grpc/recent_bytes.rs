@@ -8,18 +8,18 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The bytes of the quarter to half of a second before the last ones arrived.
 #[derive(Debug)]
-pub(crate) struct RecentBytes {
+pub(super) struct RecentBytes {
     interval_start: Instant,
     previous: usize,
     current: usize,
 }
 
 impl RecentBytes {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self { interval_start: now, previous: 0, current: 0 }
     }
 
-    pub(crate) fn add(&mut self, now: Instant, bytes: usize) {
+    pub(super) fn add(&mut self, now: Instant, bytes: usize) {
         let age = now.duration_since(self.interval_start);
         if age >= INTERVAL {
             let previous = if age < INTERVAL * 2 { self.current } else { 0 };
@@ -28,7 +28,7 @@ impl RecentBytes {
         self.current += bytes;
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.previous + self.current
     }
 }
