@@ -3,13 +3,13 @@
 //! If clients send faster than the member reads, their windows fill the kernel's socket buffers,
 //! which count towards the member's memory limit. So a connection begins with a small window. A
 //! distant client needs more, so a few busy connections get a large one. A window cannot be taken
-//! back, so a connection keeps its place among those until it has used the window up.
+//! back, so a connection keeps its place among those until only a small one is left.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The window of all connections to a member with enough memory, which is 4 GiB.
+/// The window of all connections to a member with a memory limit of 4 GiB or more.
 const FULL_BYTES: usize = 8 << 20;
 /// The parts of the memory limit for a small window, for a large one, and for all large ones.
 const SMALL_DIVISOR: usize = 512;
@@ -48,6 +48,10 @@ pub(crate) struct ConnectionWindow {
 }
 
 impl ConnectionWindow {
+    pub(crate) fn first_bytes(&self) -> u32 {
+        self.sizes.small_bytes as u32
+    }
+
     /// Returns the size for a connection that has just delivered `recent_bytes`, and may still send
     /// `unused_bytes`.
     pub(crate) fn adapt(&mut self, recent_bytes: usize, unused_bytes: usize) -> u32 {

@@ -79,7 +79,8 @@ impl RequestRoom {
         Poll::Ready(Ok(()))
     }
 
-    /// Returns whether no other call of the connection waits for room.
+    /// Returns whether no other call of the connection waits for room. One call of each connection
+    /// may hold as much as a small request without being counted.
     fn waits_alone(&self) -> bool {
         self.room.waiting_calls_of_connection() == 1
     }

@@ -34,6 +34,10 @@ const DRAIN_LIMIT_BYTES: usize = 256 << 10;
 /// buffer, and the first size of a socket's buffer in Linux.
 const HTTP1_BUFFERED_BYTES: usize = 320 << 10;
 
+/// The bytes of a body that are read before the budget counts it, if it comes over HTTP/2. They are
+/// few, because one connection can have thousands of calls.
+const HTTP2_FIRST_BYTES: usize = 8 << 10;
+
 /// Calls the RPC of a route.
 pub(super) async fn answer<H: GatewayHost>(
     host: &Arc<H>,
@@ -94,14 +98,16 @@ pub(super) async fn answer<H: GatewayHost>(
     Ok(response.unwrap_or_else(|status| reply::stream_error_response(&status)))
 }
 
-/// Returns the size with which a body counts in the budget. Its beginning is read first, so that a
-/// client that sends nothing takes no turn, and a quick one can be told from a slow one.
+/// Returns the size with which a body counts in the budget; `usize::MAX` if that is unknown. Its
+/// first bytes are read before, so that a client that sends nothing takes no turn.
 async fn body_size(parts: &request::Parts, values: &mut JsonValues) -> Result<usize, Status> {
     let length = parts.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
-    match length {
-        Some(bytes) if bytes <= SMALL_BYTES => Ok(bytes),
-        _ => Ok(length.unwrap_or(poll_fn(|cx| values.poll_size(cx)).await?)),
+    if let Some(bytes @ ..=SMALL_BYTES) = length {
+        return Ok(bytes);
     }
+    let limit = if parts.version == Version::HTTP_2 { HTTP2_FIRST_BYTES } else { SMALL_BYTES };
+    let size = poll_fn(|cx| values.poll_beginning(cx, limit)).await?;
+    Ok(size.or(length).unwrap_or(usize::MAX))
 }
 
 /// Returns the memory that a large request can take while it waits, also in the kernel.
@@ -137,6 +143,14 @@ async fn first_message(
     turn: &mut Option<RequestTurn>,
 ) -> Result<Result<Bytes, Status>, Error> {
     let next = poll_fn(|cx| {
+        // The beginning shows whether the client is quick, and whether the body is large at all.
+        if turn.is_some() {
+            match values.poll_beginning(cx, SMALL_BYTES) {
+                Poll::Ready(Ok(Some(_))) => *turn = None,
+                Poll::Ready(Err(status)) => return Poll::Ready(Ok(Err(status))),
+                Poll::Ready(Ok(None)) | Poll::Pending => {}
+            }
+        }
         ready!(poll_turn(turn, cx, values))?;
         values.poll_next(cx).map(|message| Ok(message.unwrap_or(Ok(Bytes::new()))))
     });

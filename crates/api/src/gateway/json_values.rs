@@ -7,7 +7,6 @@ use bytes::Bytes;
 use hyper::body::Body as _;
 use pintle_proto::json::{Scanner, Schema, json_to_wire};
 
-use crate::budget::SMALL_BYTES;
 use crate::http_body::RequestBody;
 use crate::status::{Code, Status};
 
@@ -73,13 +72,17 @@ impl JsonValues {
         self.received_bytes
     }
 
-    /// Reads the beginning of the body. Returns its size if it is small, and otherwise that of the
-    /// largest message.
-    pub(super) fn poll_size(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Status>> {
-        while !self.ended && self.text.len() <= SMALL_BYTES {
+    /// Reads until more than `limit` bytes of the body have arrived. Returns its size if it is not
+    /// longer than that.
+    pub(super) fn poll_beginning(
+        &mut self,
+        cx: &mut Context<'_>,
+        limit: usize,
+    ) -> Poll<Result<Option<usize>, Status>> {
+        while !self.ended && self.received_bytes <= limit {
             ready!(self.poll_text(cx))?;
         }
-        Poll::Ready(Ok(if self.ended { self.text.len() } else { self.max_message_bytes }))
+        Poll::Ready(Ok(Some(self.received_bytes).filter(|bytes| *bytes <= limit)))
     }
 
     /// Discards the rest of the body, at most `max_bytes` more.

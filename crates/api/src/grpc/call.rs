@@ -71,7 +71,8 @@ pub(super) struct UploadWindow {
 }
 
 impl UploadWindow {
-    /// Opens the window for as much of the body as its handler has read.
+    /// Opens the window for as much of the body as its handler has read. A large body gets a wide
+    /// window.
     pub(super) fn release(
         &mut self,
         http2: &mut Connection,

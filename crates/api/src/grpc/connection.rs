@@ -185,10 +185,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             0 => u32::MAX,
             limit => limit,
         };
-        let mut window = start.info.account.as_ref().and_then(|it| it.open_window());
+        let window = start.info.account.as_ref().and_then(|it| it.open_window());
         let config = Config {
             max_concurrent_streams: concurrent_streams,
-            ..large_requests::windows(&start.info, &mut window)
+            ..large_requests::windows(&start.info, window.as_ref())
         };
         let poller = SlotPoller::new(&woken, TIMER_SLOT);
         let stop: BoxFuture<()> = Box::pin(async move {

@@ -24,13 +24,13 @@ use crate::host::Host;
 const EAGER_TIME: Duration = Duration::from_secs(2);
 
 /// Returns the settings of a connection with the windows that its budget allows.
-pub(super) fn windows(info: &ConnectionInfo, window: &mut Option<ConnectionWindow>) -> Config {
+pub(super) fn windows(info: &ConnectionInfo, window: Option<&ConnectionWindow>) -> Config {
     let mut config = Config::default();
     if info.account.as_ref().is_some_and(|it| it.is_limited(Stage::Requests)) {
         config.narrow_window_bytes = Some((PREFIX_BYTES + SMALL_BYTES) as u32);
     }
     if let Some(window) = window {
-        config.connection_window_bytes = window.adapt(0, 0);
+        config.connection_window_bytes = window.first_bytes();
     }
     config
 }

@@ -396,24 +396,83 @@ async fn a_connection_to_a_small_member_begins_with_a_small_window() {
 }
 
 #[tokio::test]
+async fn a_busy_connection_to_a_small_member_gets_a_large_window() {
+    // With this limit, a small window is one frame, so the first read makes a connection busy.
+    let limits = ClientLimits { member_bytes: Some(8 * MIB), ..ClientLimits::default() };
+    let mut server = Server::with(limits).await;
+    let client = server.connect(1).await;
+    call(&client, "Put", put("p", 40_000).encode_to_vec()).await;
+    let mut bodies = Vec::new();
+    for _ in 0..2 {
+        let (response, mut body) = open_call(&client, "Put", "identity").await;
+        body.reserve_capacity(60_000);
+        bodies.push((response, body));
+    }
+    until(|| bodies.iter().map(|(_, body)| body.capacity()).sum::<usize>() > 100_000).await;
+    server.stop().await;
+}
+
+/// Returns the JSON of a put of about this size.
+fn json_put(bytes: usize) -> Bytes {
+    Bytes::from(format!(r#"{{"key":"aw==","value":"{}"}}"#, "AAAA".repeat(bytes / 4)))
+}
+
+/// Begins a put through the gateway, and sends this much of its body.
+async fn begin_json(
+    client: &SendRequest<Bytes>,
+    length: Option<usize>,
+    beginning: Bytes,
+) -> (ResponseFuture, SendStream<Bytes>) {
+    let mut request = Request::post("http://localhost/v3/kv/put");
+    if let Some(length) = length {
+        request = request.header("content-length", length);
+    }
+    let mut client = client.clone().ready().await.expect("the connection is open");
+    let sent = client.send_request(request.body(()).expect("a valid request"), false);
+    let (response, mut body) = sent.expect("the connection accepts it");
+    body.send_data(beginning, false).expect("the stream is open");
+    (response, body)
+}
+
+#[tokio::test]
 async fn json_over_http2_gets_a_wide_window_only_with_its_turn() {
     let mut server = Server::new().await;
-    let client = server.connect(1).await;
+    let (client, text) = (server.connect(1).await, json_put(900_000));
     let account = server.member.services.open_account().expect("there is a budget");
-    let held = [1, 2].map(|other| account.request(Stage::Requests, &other, BUDGET));
-    let text = Bytes::from(format!(r#"{{"key":"aw==","value":"{}"}}"#, "A".repeat(900_000)));
-    let request = Request::post("http://localhost/v3/kv/put").body(()).expect("a valid request");
-    let mut sender = client.clone().ready().await.expect("the connection is open");
-    let (response, mut body) = sender.send_request(request, false).expect("it is accepted");
-    body.send_data(text.slice(..70_000), false).expect("the stream is open");
-    body.reserve_capacity(text.len());
-    server.until_waiting(1).await;
-    call(&client, "Put", put("small", 10).encode_to_vec()).await;
-    assert!(body.capacity() < 70_000);
+    for length in [None, Some(text.len())] {
+        let held = [1, 2].map(|other| account.request(Stage::Requests, &other, BUDGET));
+        let waiting_calls = server.metric("waiting_calls");
+        let (response, mut body) = begin_json(&client, length, text.slice(..70_000)).await;
+        body.reserve_capacity(text.len());
+        server.until_waiting(waiting_calls + 1).await;
+        // A body without a length needs no turn if it ends soon.
+        let (small, mut end) = begin_json(&client, None, json_put(40_000)).await;
+        end.send_data(Bytes::new(), true).expect("the stream is open");
+        assert_eq!(unblocked(small).await.expect("the reply begins").status(), 200);
+        assert!(body.capacity() < 70_000);
+        drop(held);
+        until(|| body.capacity() > 300_000).await;
+        body.send_data(text.slice(70_000..), true).expect("the stream is open");
+        assert_eq!(response.await.expect("the reply begins").status(), 200);
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn json_over_http2_counts_in_the_queue_from_its_first_frame() {
+    let limits = ClientLimits { member_bytes: Some(128 * MIB), ..ClientLimits::default() };
+    let mut server = Server::with(limits).await;
+    let (client, text) = (server.connect(1).await, json_put(900_000));
+    let account = server.member.services.open_account().expect("there is a budget");
+    let held = [1, 2].map(|other| account.request(Stage::RequestBodies, &other, usize::MAX));
+    let mut calls = Vec::new();
+    for length in [None, Some(text.len())].repeat(5) {
+        calls.push(begin_json(&client, length, text.slice(..10_000)).await);
+    }
+    // The first call of a connection is not counted yet.
+    let queued_bytes = || server.metric_of("in_flight_bytes", |kind| kind == "queued_bodies");
+    unblocked(until(|| queued_bytes() >= 9 * (128 << 10))).await;
     drop(held);
-    until(|| body.capacity() > 300_000).await;
-    body.send_data(text.slice(70_000..), true).expect("the stream is open");
-    assert_eq!(response.await.expect("the reply begins").status(), 200);
     server.stop().await;
 }
 
