@@ -390,7 +390,7 @@ async fn a_connection_to_a_small_member_begins_with_a_small_window() {
     }
     // The client assigns its window to a stream when it has sent the headers.
     let capacity = || bodies.iter().map(|(_, body)| body.capacity()).sum::<usize>();
-    until(|| capacity() > 200_000).await;
+    unblocked(until(|| capacity() > 200_000)).await;
     assert!(capacity() <= 256 << 10);
     server.stop().await;
 }
@@ -408,7 +408,8 @@ async fn a_busy_connection_to_a_small_member_gets_a_large_window() {
         body.reserve_capacity(60_000);
         bodies.push((response, body));
     }
-    until(|| bodies.iter().map(|(_, body)| body.capacity()).sum::<usize>() > 100_000).await;
+    let capacity = || bodies.iter().map(|(_, body)| body.capacity()).sum::<usize>();
+    unblocked(until(|| capacity() > 100_000)).await;
     server.stop().await;
 }
 
@@ -451,7 +452,7 @@ async fn json_over_http2_gets_a_wide_window_only_with_its_turn() {
         assert_eq!(unblocked(small).await.expect("the reply begins").status(), 200);
         assert!(body.capacity() < 70_000);
         drop(held);
-        until(|| body.capacity() > 300_000).await;
+        unblocked(until(|| body.capacity() > 300_000)).await;
         body.send_data(text.slice(70_000..), true).expect("the stream is open");
         assert_eq!(response.await.expect("the reply begins").status(), 200);
     }
