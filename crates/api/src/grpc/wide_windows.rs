@@ -3,10 +3,10 @@
 //! Guarantee: on a slow link, a small call waits behind at most one large request and the narrow
 //! windows of the others.
 //!
-//! A client puts all that the windows allow into its socket, in front of any later call. So the wide
-//! windows of a connection add up to no more than it has just delivered. Other requests go on with
-//! narrow windows, which are enough for a slow link. On a quick one, the number of wide windows
-//! doubles with each round trip.
+//! A client puts all that the windows allow into its socket, in front of any later call. So the
+//! wide windows of a connection add up to no more than it has just delivered. Other requests go on
+//! with narrow windows, which are enough for a slow link. On a quick one, the number of wide
+//! windows doubles with each round trip.
 
 use pintle_http2::{Connection, RequestWindow, StreamKey};
 use tokio::time::Instant;
