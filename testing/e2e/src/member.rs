@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -42,6 +42,8 @@ pub struct Member {
     launch: Launch,
     client_port: u16,
     peer_port: u16,
+    /// See [`Member::tls_endpoint`].
+    separate_tls_port: OnceLock<u16>,
     /// The flags with the name of the member and with its cluster.
     identity: Vec<String>,
     flags: Vec<String>,
@@ -68,6 +70,7 @@ impl Member {
             launch: Launch::Directly,
             client_port: pintle_testkit::free_port(),
             peer_port: pintle_testkit::free_port(),
+            separate_tls_port: OnceLock::new(),
             identity,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             variables: Vec::new(),
@@ -222,6 +225,16 @@ impl Member {
         self.address().to_string()
     }
 
+    /// Returns the address for clients with TLS. It differs from [`Member::endpoint`] only for etcd
+    /// before 3.5. If that has both schemes on one port, a race at its start sometimes gives the
+    /// plain gRPC connections to the server that expects TLS.
+    pub fn tls_endpoint(&self) -> String {
+        if !matches!(self.server.name, "etcd-3.2" | "etcd-3.3" | "etcd-3.4") {
+            return self.endpoint();
+        }
+        format!("{}:{}", self.ip(), self.separate_tls_port.get_or_init(pintle_testkit::free_port))
+    }
+
     /// Returns the address for other members.
     pub fn peer_address(&self) -> SocketAddr {
         SocketAddr::from((self.ip(), self.peer_port))
@@ -312,9 +325,9 @@ impl Member {
         command.args(&self.identity);
         let scheme = peer_scheme(&self.flags);
         command.arg("--listen-peer-urls").arg(format!("{scheme}://{}", self.peer_address()));
-        // A member with TLS also serves plain text on the same port, for the tests.
+        // A member with TLS also serves plain text, for the tests.
         let listen = match uses_client_tls(&self.flags) {
-            true => format!("https://{},{client_url}", self.address()),
+            true => format!("https://{},{client_url}", self.tls_endpoint()),
             false => client_url.clone(),
         };
         command.args(["--listen-client-urls", &listen, "--advertise-client-urls", &client_url]);

@@ -33,7 +33,7 @@ fn the_log_of_each_version_gives_its_hashes_with_tls_and_authentication() {
         let [member_flags, mut flags] = tls_flags(&certificates);
         let (mut cluster, _files) = start_etcd(minor, 1, &as_strs(&member_flags));
         enable_auth(&mut cluster);
-        flags.push(format!("--endpoints=https://{}", cluster.member(0).endpoint()));
+        flags.push(format!("--endpoints=https://{}", cluster.member(0).tls_endpoint()));
         let flags = as_strs(&flags);
         let old = write(&cluster, "old");
         save(&cluster, &flags);

@@ -432,7 +432,7 @@ fn logs_in_to_both_sides_over_tls() {
         let start = |arguments: &[&str]| {
             let mut command = Command::new(&pintle.path);
             command.args(["v2-migration", "start", "--finish", "--quiet-time=0s"]);
-            command.args(["--endpoints", &member.endpoint()]).args(arguments);
+            command.args(["--endpoints", &member.tls_endpoint()]).args(arguments);
             command.args(["--dest-endpoints", &target.endpoint()]);
             command.arg(format!("--dest-prefix=/{}", source.name));
             command.env("PINTLE_DEST_PASSWORD", "v3-password");
