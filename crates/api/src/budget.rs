@@ -53,7 +53,7 @@ use connection_window::WindowSizes;
 use lane::{Lane, LaneMetrics};
 use write_turn::Writes;
 
-pub(crate) use connection_window::ConnectionWindow;
+pub(crate) use connection_window::{ConnectionWindow, FULL_WINDOW_BYTES};
 pub(crate) use request_room::LargeRequest;
 pub(crate) use request_turn::RequestTurn;
 pub use share::Account;

@@ -11,23 +11,22 @@
 //! are ready after one round of polling are sent with one write.
 //!
 //! Files in reading order: `connection`, `connection/call_lifecycle`, `connection/large_requests`,
-//! `wide_windows`, `recent_bytes`, `call`, `calls`, `stream`, `message`, `compression`, `metadata`,
-//! `keepalive`, `slow_replies`, `plain_http`.
+//! `link_window`, `call`, `calls`, `stream`, `message`, `compression`, `metadata`, `keepalive`,
+//! `slow_replies`, `plain_http`.
 
 mod call;
 mod calls;
 mod compression;
 mod connection;
 mod keepalive;
+mod link_window;
 mod message;
 mod metadata;
 mod plain_http;
-mod recent_bytes;
 mod slow_replies;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod wide_windows;
 
 pub(crate) use connection::moving::hold_back;
 pub(crate) use connection::{ConnectionStart, serve};

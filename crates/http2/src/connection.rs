@@ -126,6 +126,7 @@ pub struct Connection {
     /// The part of the connection preface that was not received yet.
     preface_left: &'static [u8],
     settings_received: bool,
+    settings_acknowledged: bool,
     hpack: Decoder,
     head: Head,
     block: Option<HeaderBlock>,
@@ -162,6 +163,7 @@ impl Connection {
             phase: Phase::Open,
             preface_left: frame::PREFACE,
             settings_received: false,
+            settings_acknowledged: false,
             hpack: Decoder::new(),
             head: Head::default(),
             block: None,
@@ -216,6 +218,11 @@ impl Connection {
     /// Returns whether no frames are read until more output has been written.
     pub fn is_output_full(&self) -> bool {
         self.output.len() >= MAX_OUTPUT_BYTES
+    }
+
+    /// Returns whether the peer has acknowledged our first SETTINGS, which takes one round trip.
+    pub fn are_settings_acknowledged(&self) -> bool {
+        self.settings_acknowledged
     }
 
     /// Returns the head of the newest request.
@@ -313,7 +320,7 @@ impl Connection {
             return Err(Error::Connection(code, "DATA beyond the connection window"));
         }
         self.receive_window -= len;
-        if self.receive_window <= self.config.connection_window() / 2 {
+        if self.receive_window <= self.config.connection_window() / 4 * 3 {
             self.open_connection_window();
         }
         Ok(())
@@ -332,7 +339,7 @@ impl Connection {
         self.receive_window as usize
     }
 
-    /// Changes the size to which the connection's window is opened when half of it is left.
+    /// Changes the size to which the connection's window is opened when a quarter of it is used.
     pub fn set_connection_window(&mut self, bytes: u32) {
         self.config.connection_window_bytes = bytes;
     }
@@ -509,6 +516,7 @@ impl Connection {
             if !payload.is_empty() {
                 return Err(Error::size_error("SETTINGS acknowledgement with a payload"));
             }
+            self.settings_acknowledged = true;
             return self.count_useless(1);
         }
         for (id, value) in frame::settings(payload)? {

@@ -37,4 +37,4 @@ pub use frame::PREFACE;
 pub use head::Head;
 pub use hpack::{Decoder, Field, HpackError, encode};
 pub use output::Output;
-pub use streams::{RequestWindow, StreamKey};
+pub use streams::StreamKey;

@@ -8,7 +8,7 @@ use crate::connection::{Connection, Phase};
 use crate::error::ErrorCode;
 use crate::frame::{self, MAX_PAYLOAD_BYTES, flag, kind};
 use crate::output::Output;
-use crate::streams::{EndOfStream, RequestWindow, StreamKey};
+use crate::streams::{EndOfStream, StreamKey};
 
 /// The output size up to which queued data is moved to the output. The rest stays with its stream,
 /// so that newer streams do not wait for all of it.
@@ -162,16 +162,6 @@ impl Connection {
         stream.added_window = more;
         stream.receive_window += more;
         self.send_window_update(key.id, more);
-    }
-
-    /// Returns the kind of window with which the peer sends the request of a stream.
-    pub fn request_window(&self, key: StreamKey) -> RequestWindow {
-        let more = i64::from(self.config.stream_window_bytes - self.config.narrow_window());
-        match self.streams.get(key).filter(|stream| !stream.remote_closed) {
-            Some(stream) if stream.added_window == more => RequestWindow::Wide,
-            Some(_) => RequestWindow::Narrow,
-            None => RequestWindow::Ended,
-        }
     }
 
     /// Returns the number of queued bytes of a stream that wait for a flow-control window.

@@ -24,17 +24,6 @@ impl StreamKey {
     }
 }
 
-/// The flow-control window of a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RequestWindow {
-    /// It has the window with which streams begin.
-    Narrow,
-    /// It has the full window, whatever the other streams have.
-    Wide,
-    /// The request is complete, or the stream was reset.
-    Ended,
-}
-
 /// The end of a response, to be sent after the queued data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum EndOfStream {

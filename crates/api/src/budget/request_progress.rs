@@ -22,6 +22,8 @@ pub(super) struct Arrivals {
     pub(super) bytes: AtomicU64,
     /// The part of the bytes that has arrived after the calls have left the queue.
     pub(super) admitted_bytes: AtomicU64,
+    /// The bytes that the admitted ones have announced and not delivered yet.
+    pub(super) awaited_bytes: AtomicUsize,
     /// The most bytes that one of them has delivered.
     pub(super) largest_bytes: AtomicUsize,
 }

@@ -25,6 +25,7 @@ const QUICK_BYTES: usize = SMALL_BYTES / 4 * 3;
 pub(crate) struct LargeRequest {
     /// Its size, or the limit of requests if that is unknown.
     pub(crate) bytes: usize,
+    pub(crate) is_size_known: bool,
     /// The part that can arrive before it is admitted, also in the kernel's socket buffers.
     pub(crate) buffered_bytes: usize,
     /// The time at which its first bytes were awaited.
@@ -40,7 +41,8 @@ pub(super) struct RequestRoom {
     /// Its claim to the room of quick calls, while it waits for any room.
     quick_room: Option<Share>,
     /// The memory that it holds while it waits.
-    place: Option<Share>,
+    place: Vec<Share>,
+    place_bytes: usize,
 }
 
 impl RequestRoom {
@@ -52,7 +54,15 @@ impl RequestRoom {
     ) -> Option<Self> {
         let room = account.request(Stage::RequestBodies, &client, request.bytes)?;
         let account = Arc::clone(account);
-        Some(Self { account, client, request, room, quick_room: None, place: None })
+        Some(Self {
+            account,
+            client,
+            request,
+            room,
+            quick_room: None,
+            place: Vec::new(),
+            place_bytes: 0,
+        })
     }
 
     /// Ready when the call has room of either kind. Fails if it must wait and the queue is full.
@@ -71,11 +81,11 @@ impl RequestRoom {
                 Some(room) => self.room = room,
                 // It may still prove quick, and so pass a queue that slow calls have filled.
                 None if is_new && !is_quick && self.waits_alone() => return Poll::Pending,
-                None if self.try_enter_queue(cx) => return Poll::Pending,
+                None if self.try_enter_queue(cx, received_bytes) => return Poll::Pending,
                 None => return Poll::Ready(Err(Error::TooManyRequests)),
             }
         }
-        (self.quick_room, self.place) = (None, None);
+        (self.quick_room, self.place) = (None, Vec::new());
         Poll::Ready(Ok(()))
     }
 
@@ -86,12 +96,23 @@ impl RequestRoom {
     }
 
     /// Returns whether the call has a place in the queue.
-    fn try_enter_queue(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.place.is_none() {
-            let bytes = self.request.buffered_bytes;
-            self.place = self.account.request(Stage::QueuedBodies, &self.client, bytes);
+    fn try_enter_queue(&mut self, cx: &mut Context<'_>, received_bytes: usize) -> bool {
+        // A body that may still prove small counts only with the buffer that it has filled.
+        let may_be_small = !self.request.is_size_known && received_bytes <= SMALL_BYTES;
+        let bytes = match may_be_small {
+            true => received_bytes.next_power_of_two(),
+            false => self.request.buffered_bytes,
+        };
+        if bytes > self.place_bytes {
+            let more = bytes - std::mem::replace(&mut self.place_bytes, bytes);
+            self.place.extend(self.account.request(Stage::QueuedBodies, &self.client, more));
         }
-        self.place.as_ref().is_none_or(|place| place.poll_granted(cx).is_ready())
+        self.place.last().is_none_or(|share| share.poll_granted(cx).is_ready())
+    }
+
+    /// Returns the size of the request; 0 if it is unknown.
+    pub(super) fn announced_bytes(&self) -> usize {
+        if self.request.is_size_known { self.request.bytes } else { 0 }
     }
 
     /// Queues the whole request in another stage.

@@ -34,6 +34,8 @@ pub(crate) struct RequestTurn {
     turn: Option<Share>,
     phase: Phase,
     received_bytes: usize,
+    /// Its part of the connection's count of awaited bytes.
+    awaited_bytes: usize,
 }
 
 enum Phase {
@@ -59,7 +61,7 @@ impl RequestTurn {
             timeout: Box::pin(sleep(account.budget.request_timeout)),
             queue_progress: account.budget.queue_progress.load(Relaxed),
         };
-        Some(Self { room, turn: None, phase, received_bytes: 0 })
+        Some(Self { room, turn: None, phase, received_bytes: 0, awaited_bytes: 0 })
     }
 
     /// Ready when more of the request may be received. Poll it after each wake-up until the request
@@ -76,7 +78,14 @@ impl RequestTurn {
         arrivals.bytes.fetch_add(new_bytes, Relaxed);
         arrivals.largest_bytes.fetch_max(received_bytes, Relaxed);
         ready!(self.poll_queue(cx))?;
+        self.set_awaited_bytes(self.room.announced_bytes().saturating_sub(received_bytes));
         Poll::Ready(self.check_progress(cx, new_bytes))
+    }
+
+    fn set_awaited_bytes(&mut self, bytes: usize) {
+        let of_connection = &self.room.account.arrivals.awaited_bytes;
+        of_connection.fetch_add(bytes, Relaxed);
+        of_connection.fetch_sub(std::mem::replace(&mut self.awaited_bytes, bytes), Relaxed);
     }
 
     /// Ready when the call has left the queue.
@@ -137,6 +146,7 @@ impl RequestTurn {
 
 impl Drop for RequestTurn {
     fn drop(&mut self) {
+        self.set_awaited_bytes(0);
         self.pass_on();
     }
 }

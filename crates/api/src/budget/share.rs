@@ -41,6 +41,11 @@ impl Account {
         self.arrivals.largest_bytes.load(Relaxed)
     }
 
+    /// Returns the bytes that the admitted requests of this connection have yet to deliver.
+    pub(crate) fn awaited_bytes(&self) -> usize {
+        self.arrivals.awaited_bytes.load(Relaxed)
+    }
+
     /// Returns the permission to send large requests before their turns, if one is free.
     pub(crate) fn try_become_eager(&self) -> Option<OwnedSemaphorePermit> {
         let waiting = |stage| self.budget.lane(stage).map(Lane::waiting_calls);

@@ -55,14 +55,15 @@ pub(super) async fn answer<H: GatewayHost>(
     let (handler, source) = match rpc.kind {
         Kind::Unary(handler) => {
             let started = Instant::now();
-            let bytes = match request.is_endless {
-                true => 0,
+            let size = match request.is_endless {
+                true => Some(0),
                 false => body_size(&request.parts, &mut values).await?,
             };
-            let bytes = bytes.min(host.message_bytes());
+            let bytes = size.unwrap_or(usize::MAX).min(host.message_bytes());
             let is_http2 = request.parts.version == Version::HTTP_2;
             let buffered_bytes = bytes.min(max_buffered_bytes(is_http2, &caller));
-            let large_request = LargeRequest { bytes, buffered_bytes, started };
+            let large_request =
+                LargeRequest { bytes, is_size_known: size.is_some(), buffered_bytes, started };
             let mut turn = rpc.queue_request(&caller, large_request);
             let message = match first_message(&mut values, &mut turn).await {
                 // Reading the rest would make the kernel enlarge the socket's buffer.
@@ -98,16 +99,19 @@ pub(super) async fn answer<H: GatewayHost>(
     Ok(response.unwrap_or_else(|status| reply::stream_error_response(&status)))
 }
 
-/// Returns the size with which a body counts in the budget; `usize::MAX` if that is unknown. Its
-/// first bytes are read before, so that a client that sends nothing takes no turn.
-async fn body_size(parts: &request::Parts, values: &mut JsonValues) -> Result<usize, Status> {
+/// Returns the size of a body, if it is known. Its first bytes are read before, so that a client
+/// that sends nothing takes no turn.
+async fn body_size(
+    parts: &request::Parts,
+    values: &mut JsonValues,
+) -> Result<Option<usize>, Status> {
     let length = parts.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
     if let Some(bytes @ ..=SMALL_BYTES) = length {
-        return Ok(bytes);
+        return Ok(Some(bytes));
     }
     let limit = if parts.version == Version::HTTP_2 { HTTP2_FIRST_BYTES } else { SMALL_BYTES };
     let size = poll_fn(|cx| values.poll_beginning(cx, limit)).await?;
-    Ok(size.or(length).unwrap_or(usize::MAX))
+    Ok(size.or(length))
 }
 
 /// Returns the memory that a large request can take while it waits, also in the kernel.

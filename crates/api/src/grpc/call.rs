@@ -15,7 +15,6 @@ use crate::grpc::compression;
 use crate::grpc::message::MessageReader;
 use crate::grpc::metadata::{self, Metadata};
 use crate::grpc::stream::StreamBuffer;
-use crate::grpc::wide_windows::WideWindows;
 use crate::host::Host;
 use crate::http_body::{HttpBody, Upload};
 use crate::reply::ReplyParts;
@@ -57,9 +56,6 @@ pub(super) enum CallState {
     SendingBody { body: HttpBody, upload: UploadWindow },
 }
 
-/// The size that flow control assumes for a large body of plain HTTP.
-const LARGE_BODY_BYTES: usize = 1 << 20;
-
 /// The body of a plain HTTP request, and the number of its bytes that the flow control window has
 /// not got back.
 #[derive(Clone)]
@@ -73,19 +69,14 @@ pub(super) struct UploadWindow {
 impl UploadWindow {
     /// Opens the window for as much of the body as its handler has read. A large body gets a wide
     /// window.
-    pub(super) fn release(
-        &mut self,
-        http2: &mut Connection,
-        wide: &mut WideWindows,
-        key: StreamKey,
-    ) {
+    pub(super) fn release(&mut self, http2: &mut Connection, key: StreamKey) {
         if self.upload.is_consumed() {
             self.released_bytes += self.bytes;
             http2.release(key, std::mem::take(&mut self.bytes));
         }
         // The gateway reads this much of a body, and asks for more when the call has its turn.
         if self.released_bytes > SMALL_BYTES && self.upload.is_awaited() {
-            wide.widen(http2, key, LARGE_BODY_BYTES);
+            http2.widen_window(key);
         }
     }
 }

@@ -44,8 +44,8 @@ use crate::error;
 use crate::grpc::call::{Call, CallState};
 use crate::grpc::calls::{Calls, SlotPoller, WokenSlots};
 use crate::grpc::keepalive::{KeepaliveAction, KeepaliveTimer};
+use crate::grpc::link_window::LinkWindow;
 use crate::grpc::slow_replies::SlowReplyLog;
-use crate::grpc::wide_windows::WideWindows;
 use crate::host::Host;
 use crate::rpc::BoxFuture;
 use crate::status::Code;
@@ -137,8 +137,8 @@ struct ConnectionLoop<IO, H> {
     host: Arc<H>,
     info: ConnectionInfo,
     http2: Connection,
-    wide_windows: WideWindows,
-    /// `None` if the connection always has the full window.
+    link: LinkWindow,
+    /// `None` if the member has enough memory for any window that the link needs.
     window: Option<ConnectionWindow>,
     /// Set while the client may send large requests before their turns, with the end of that.
     eager: Option<(OwnedSemaphorePermit, Instant)>,
@@ -186,9 +186,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             limit => limit,
         };
         let window = start.info.account.as_ref().and_then(|it| it.open_window());
+        let link = LinkWindow::new(now);
         let config = Config {
             max_concurrent_streams: concurrent_streams,
-            ..large_requests::windows(&start.info, window.as_ref())
+            ..large_requests::windows(&start.info, &link, window.as_ref())
         };
         let poller = SlotPoller::new(&woken, TIMER_SLOT);
         let stop: BoxFuture<()> = Box::pin(async move {
@@ -204,7 +205,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             host,
             info: start.info,
             http2: Connection::new(config),
-            wide_windows: WideWindows::new(now),
+            link,
             window,
             eager: None,
             unparsed: start.first_bytes.to_vec(),

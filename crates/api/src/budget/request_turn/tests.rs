@@ -24,7 +24,12 @@ fn budget() -> Arc<Budget> {
 /// Returns requests of 1 MiB on one connection from the address `127.0.0.host`.
 fn requests(account: &Arc<Account>, host: u8, count: usize) -> Vec<RequestTurn> {
     let client = Some(IpAddr::from([127, 0, 0, host]));
-    let request = LargeRequest { bytes: MIB, buffered_bytes: SMALL_BYTES, started: Instant::now() };
+    let request = LargeRequest {
+        bytes: MIB,
+        is_size_known: true,
+        buffered_bytes: SMALL_BYTES,
+        started: Instant::now(),
+    };
     (0..count).flat_map(|_| RequestTurn::request(account, client, request)).collect()
 }
 
@@ -171,4 +176,16 @@ async fn a_quick_request_passes_a_queue_that_slow_ones_have_filled() {
     let mut quick = requests(&budget.open_account(), 1, 1);
     assert_eq!(poll(&mut quick[0], 1000), Poll::Pending);
     assert_eq!(poll(&mut quick[0], SMALL_BYTES), READY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_awaits_the_rest_of_its_admitted_requests() {
+    let account = budget().open_account();
+    let mut turns = requests(&account, 1, 5);
+    for received_bytes in [1000, 50_000] {
+        assert_eq!(count_ready(&mut turns, received_bytes), 3);
+        assert_eq!(account.awaited_bytes(), 3 * (MIB - received_bytes));
+    }
+    drop(turns);
+    assert_eq!(account.awaited_bytes(), 0);
 }

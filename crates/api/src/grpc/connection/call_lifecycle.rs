@@ -161,14 +161,13 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             return self.end_call(key, status);
         }
         if let Kind::Unary(handler) = rpc.kind {
-            let bytes = message.len();
             let handler = handler(Arc::clone(&self.host), caller, message);
             if let Some(turn) = turn {
                 call.state = CallState::Unary(Box::pin(async move {
                     let _turn = turn;
                     handler.await
                 }));
-                self.expect_large_requests(bytes);
+                self.expect_large_requests();
             } else {
                 call.state = CallState::Unary(handler);
             }
@@ -197,7 +196,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             CallState::Http { answer, upload, head_only } => {
                 let head_only = *head_only;
                 let polled = poller.poll(answer);
-                upload.release(&mut self.http2, &mut self.wide_windows, key);
+                upload.release(&mut self.http2, key);
                 if let Poll::Ready(response) = polled {
                     self.begin_response(key, response, head_only);
                 }
@@ -358,7 +357,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
                 return poller.wake();
             }
             let polled = poller.poll(&mut poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)));
-            upload.release(&mut self.http2, &mut self.wide_windows, key);
+            upload.release(&mut self.http2, key);
             let frame = match polled {
                 Poll::Pending => return,
                 Poll::Ready(frame) => frame,

@@ -1,10 +1,12 @@
 //! Flow control for large requests, which wait for their turns at the client.
 //!
-//! A stream begins with a window for a small request. It gets the full one with its turn, if the
-//! link is quick enough (`wide_windows`). That would cost each large request a round trip. So a few
-//! connections that have sent one quickly become *eager*: their streams begin with the full window,
-//! until one of them is held back, or no large request has come for a while. After such a pause,
-//! TCP needs several round trips anyway.
+//! A stream begins with a window for a small request, and gets the full one with its turn. That
+//! would cost each large request a round trip. So a few connections that have sent one become
+//! *eager*: their streams begin with the full window, until one of them must wait, or no large
+//! request has come for a while. After such a pause, TCP needs several round trips anyway.
+//!
+//! The window of the whole connection is as large as its link needs (`link_window`), and as the
+//! member's memory allows (`budget/connection_window`).
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -17,6 +19,7 @@ use super::ConnectionLoop;
 use crate::budget::{ConnectionWindow, LargeRequest, SMALL_BYTES, Stage};
 use crate::connection_info::ConnectionInfo;
 use crate::grpc::call::{Call, CallState};
+use crate::grpc::link_window::LinkWindow;
 use crate::grpc::message::PREFIX_BYTES;
 use crate::host::Host;
 
@@ -24,26 +27,35 @@ use crate::host::Host;
 const EAGER_TIME: Duration = Duration::from_secs(2);
 
 /// Returns the settings of a connection with the windows that its budget allows.
-pub(super) fn windows(info: &ConnectionInfo, window: Option<&ConnectionWindow>) -> Config {
+pub(super) fn windows(
+    info: &ConnectionInfo,
+    link: &LinkWindow,
+    window: Option<&ConnectionWindow>,
+) -> Config {
     let mut config = Config::default();
     if info.account.as_ref().is_some_and(|it| it.is_limited(Stage::Requests)) {
         config.narrow_window_bytes = Some((PREFIX_BYTES + SMALL_BYTES) as u32);
     }
-    if let Some(window) = window {
-        config.connection_window_bytes = window.first_bytes();
-    }
+    let allowed_bytes = window.map_or(usize::MAX, ConnectionWindow::first_bytes);
+    config.connection_window_bytes = link.bytes().min(allowed_bytes) as u32;
     config
 }
 
 impl<IO, H: Host> ConnectionLoop<IO, H> {
     /// Counts input, and adapts the connection's window to it.
     pub(super) fn count_input(&mut self, now: Instant, bytes: usize) {
-        let input = &mut self.wide_windows.input;
-        input.add(now, bytes);
-        if let Some(window) = &mut self.window {
-            let bytes = window.adapt(input.bytes(), self.http2.unused_window_bytes());
-            self.http2.set_connection_window(bytes);
+        if !self.http2.are_settings_acknowledged() {
+            self.link.extend_round_trip(now);
         }
+        self.link.count_input(now, bytes);
+        let mut window_bytes = self.link.bytes();
+        if let (Some(window), Some(account)) = (&mut self.window, &self.info.account) {
+            window.adapt(self.link.recent_bytes(), self.http2.unused_window_bytes());
+            // The calls have not counted this input yet.
+            let awaited_bytes = account.awaited_bytes().saturating_sub(bytes);
+            window_bytes = window_bytes.min(window.allowed_bytes(awaited_bytes));
+        }
+        self.http2.set_connection_window(window_bytes as u32);
     }
 
     /// Lets the client send the rest of an incomplete request, unless that must wait for its turn.
@@ -53,8 +65,12 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let CallState::Reading { caller, turn, unreleased_bytes } = state else { return };
         let len = body.announced_bytes();
         if turn.is_none() {
-            let request =
-                LargeRequest { bytes: len, buffered_bytes: SMALL_BYTES, started: Instant::now() };
+            let request = LargeRequest {
+                bytes: len,
+                is_size_known: true,
+                buffered_bytes: SMALL_BYTES,
+                started: Instant::now(),
+            };
             *turn = rpc.queue_request(caller, request).map(Box::new);
         }
         if let Some(turn) = turn {
@@ -64,19 +80,14 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
                 Poll::Ready(Ok(())) => {}
             }
         }
-        let is_held_back = len > SMALL_BYTES && !self.wide_windows.widen(&mut self.http2, key, len);
-        self.http2.release(key, std::mem::take(unreleased_bytes));
-        if is_held_back {
-            self.end_eagerness();
+        if len > SMALL_BYTES {
+            self.http2.widen_window(key);
         }
+        self.http2.release(key, std::mem::take(unreleased_bytes));
     }
 
-    /// Spares the next large requests a round trip after one of this size has arrived, if the link
-    /// and the budget allow it.
-    pub(super) fn expect_large_requests(&mut self, bytes: usize) {
-        if !self.wide_windows.keeps_up(&self.http2, bytes) {
-            return;
-        }
+    /// Spares the next large requests a round trip, if the budget allows it.
+    pub(super) fn expect_large_requests(&mut self) {
         let until = Instant::now() + EAGER_TIME;
         if let Some((_, end)) = &mut self.eager {
             *end = until;

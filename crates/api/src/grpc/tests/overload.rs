@@ -357,29 +357,8 @@ async fn requests_that_are_not_sent_completely_block_nobody_and_are_bounded() {
 }
 
 #[tokio::test]
-async fn a_slow_link_gets_one_wide_window_and_the_other_requests_do_not_wait_for_it() {
+async fn a_connection_begins_with_a_small_window() {
     let mut server = Server::with(ClientLimits::default()).await;
-    let client = server.connect(1).await;
-    let (request, mut calls) = (framed(&put("p", 1_500_000).encode_to_vec()), Vec::new());
-    for _ in 0..5 {
-        let (response, mut body) = open_call(&client, "Put", "identity").await;
-        body.send_data(request.slice(..1000), false).expect("the stream is open");
-        body.reserve_capacity(request.len());
-        call(&client, "Put", put("small", 10).encode_to_vec()).await;
-        assert_eq!(body.capacity() > 70_000, calls.is_empty());
-        calls.push((response, body));
-    }
-    for (response, mut body) in calls.into_iter().rev() {
-        body.send_data(request.slice(1000..), true).expect("the stream is open");
-        assert_eq!(status(&unblocked(finish(response)).await.1), ("0", ""));
-    }
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn a_connection_to_a_small_member_begins_with_a_small_window() {
-    let limits = ClientLimits { member_bytes: Some(128 * MIB), ..ClientLimits::default() };
-    let mut server = Server::with(limits).await;
     let client = server.connect(1).await;
     call(&client, "Put", put("small", 10).encode_to_vec()).await;
     let mut bodies = Vec::new();
@@ -452,7 +431,7 @@ async fn json_over_http2_gets_a_wide_window_only_with_its_turn() {
         assert_eq!(unblocked(small).await.expect("the reply begins").status(), 200);
         assert!(body.capacity() < 70_000);
         drop(held);
-        unblocked(until(|| body.capacity() > 300_000)).await;
+        unblocked(until(|| body.capacity() > 150_000)).await;
         body.send_data(text.slice(70_000..), true).expect("the stream is open");
         assert_eq!(response.await.expect("the reply begins").status(), 200);
     }
@@ -472,7 +451,27 @@ async fn json_over_http2_counts_in_the_queue_from_its_first_frame() {
     }
     // The first call of a connection is not counted yet.
     let queued_bytes = || server.metric_of("in_flight_bytes", |kind| kind == "queued_bodies");
-    unblocked(until(|| queued_bytes() >= 9 * (128 << 10))).await;
+    unblocked(until(|| queued_bytes() >= 5 * (128 << 10) + 4 * (16 << 10))).await;
+    drop(held);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_burst_of_small_json_without_a_length_is_not_refused() {
+    let limits = ClientLimits { member_bytes: Some(16 * MIB), ..ClientLimits::default() };
+    let mut server = Server::with(limits).await;
+    let (client, text) = (server.connect(1).await, json_put(20_000));
+    let account = server.member.services.open_account().expect("there is a budget");
+    let held = [1, 2].map(|other| account.request(Stage::RequestBodies, &other, usize::MAX));
+    let mut calls = Vec::new();
+    for _ in 0..100 {
+        calls.push(begin_json(&client, None, text.slice(..16_000)).await);
+    }
+    unblocked(server.until_waiting(100)).await;
+    for (response, mut body) in calls {
+        body.send_data(text.slice(16_000..), true).expect("the stream is open");
+        assert_eq!(unblocked(response).await.expect("the reply begins").status(), 200);
+    }
     drop(held);
     server.stop().await;
 }
