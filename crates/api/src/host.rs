@@ -31,6 +31,10 @@ pub trait Host: Sized + Send + Sync + 'static {
     fn stream_grace(&self) -> BoxFuture<()> {
         Box::pin(std::future::ready(()))
     }
+    /// Completes when such a server no longer waits for its connections.
+    fn connection_grace(&self) -> BoxFuture<()> {
+        Box::pin(std::future::pending())
+    }
     /// Checks a call before its handler runs. Streams have no `request` at this point.
     fn admit(
         &self,

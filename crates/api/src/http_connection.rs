@@ -35,9 +35,12 @@ pub(crate) async fn serve<IO, H: Host>(
 ) where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let Ok(Ok(mut first_bytes)) = timeout(HEADER_TIMEOUT, read_first_bytes(&mut io)).await else {
-        return;
+    let read = tokio::select! {
+        biased;
+        read = timeout(HEADER_TIMEOUT, read_first_bytes(&mut io)) => read,
+        _ = stop.wait_for(|stop| *stop) => return,
     };
+    let Ok(Ok(mut first_bytes)) = read else { return };
     if first_bytes.starts_with(pintle_http2::PREFACE) {
         // Boxed, because it is larger than the rest: many HTTP/1 clients only wait for an event.
         Box::pin(async move {

@@ -48,6 +48,7 @@ mod rpc;
 mod server;
 mod service;
 mod status;
+mod stream_grace;
 mod stream_reply;
 mod trace;
 mod unary_reply;

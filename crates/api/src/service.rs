@@ -36,6 +36,7 @@ use crate::pipeline::Pipeline;
 use crate::quotas::Quotas;
 use crate::rpc::Table;
 use crate::status::{Code, Status};
+use crate::stream_grace::StreamGrace;
 use crate::watch_limits::WatchLimits;
 pub use backup::{BackupClaimHandler, BackupHandler, BackupHandlers, BackupListHandler};
 
@@ -58,6 +59,7 @@ pub struct Services {
     serving: Sender<bool>,
     /// Set when the member stops.
     pub(crate) stop: Sender<bool>,
+    stream_grace: StreamGrace,
 }
 
 /// Decodes the request of a unary call, with gRPC's error text.

@@ -152,13 +152,23 @@ impl<'a> Status<'a> {
 
     /// Waits for as long as streams go on after the stop of this member has begun.
     ///
-    /// That is an election timeout if it has lost contact with the others or waits for a snapshot.
-    /// It may be about to get the events that it has missed, and watchers that know no other member
-    /// would otherwise wait for its restart.
+    /// They go on until the writes in progress are answered, so that no lease ends while the stop
+    /// waits for a slow disk.
+    ///
+    /// A member that has lost contact with the others, or waits for a snapshot, gives them one
+    /// election timeout instead. It may be about to get the events that it has missed, and watchers
+    /// that know no other member would otherwise wait for its restart.
     pub async fn stream_grace(self) {
+        const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(5);
         let status = &self.context.member_status;
-        if status.catches_up.is_set() && !status.stopped.is_set() {
-            tokio::time::sleep(self.context.limits.election_timeout).await;
+        while !status.stopped.is_set() {
+            if status.catches_up.is_set() {
+                return tokio::time::sleep(self.context.limits.election_timeout).await;
+            }
+            if self.context.metrics.proposals_pending.get() == 0 {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -10,7 +10,6 @@ use pintle_proto::pintlepb::{
 };
 
 use super::{Services, decode, encode};
-use crate::error;
 use crate::rpc::{BoxFuture, Caller};
 use crate::status::{Code, Status};
 
@@ -44,7 +43,7 @@ pub(super) async fn now(
 ) -> Result<Bytes, Status> {
     let BackupNowRequest { name } = decode(request)?;
     let upload = &handlers(&services)?.upload;
-    let points = unless_stopped(&services, upload(name)).await?;
+    let points = services.unless_stopped(upload(name)).await?;
     Ok(encode(&BackupNowResponse { header: Some(services.node.header()), points }))
 }
 
@@ -56,7 +55,7 @@ pub(super) async fn list(
 ) -> Result<Bytes, Status> {
     let BackupListRequest { target } = decode(request)?;
     let list = &handlers(&services)?.list;
-    let reply = unless_stopped(&services, list(target)).await?;
+    let reply = services.unless_stopped(list(target)).await?;
     Ok(encode(&BackupListResponse { header: Some(services.node.header()), ..reply }))
 }
 
@@ -67,7 +66,7 @@ pub(super) async fn claim(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let BackupClaimRequest {} = decode(request)?;
-    let reply = unless_stopped(&services, (handlers(&services)?.claim)()).await?;
+    let reply = services.unless_stopped((handlers(&services)?.claim)()).await?;
     Ok(encode(&BackupClaimResponse { header: Some(services.node.header()), ..reply }))
 }
 
@@ -75,15 +74,4 @@ fn handlers(services: &Services) -> Result<&BackupHandlers, Status> {
     services.backup_handlers.get().ok_or_else(|| {
         Status::new(Code::FailedPrecondition, "this member has no --backup-url".to_owned())
     })
-}
-
-async fn unless_stopped<T>(
-    services: &Services,
-    work: BoxFuture<Result<T, Status>>,
-) -> Result<T, Status> {
-    let mut stop = services.stop.subscribe();
-    tokio::select! {
-        result = work => result,
-        _ = stop.wait_for(|stop| *stop) => Err(error::STOPPED),
-    }
 }

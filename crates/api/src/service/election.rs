@@ -64,6 +64,11 @@ pub(super) async fn campaign(
     let waited = queued_key::wait_for_older_keys(&client, &prefix, create_revision).await;
     let checked = match waited {
         Ok(()) => queued_key::check_own_key(&client, &leader.key, create_revision).await,
+        // etcd disconnects its callers when it stops, which deletes their keys.
+        Err(status) if status == crate::error::STOPPED => {
+            queued.delete().await;
+            return Err(status);
+        }
         Err(status) => Err(OwnKeyError::Read(status)),
     };
     // As in etcd, the key is deleted if the caller disconnects, but not if waiting fails. Nothing

@@ -26,6 +26,7 @@ use crate::pipeline::{CallDurations, Pipeline};
 use crate::quotas::Quotas;
 use crate::rpc::{BoxFuture, Caller, Kind, Row, Rpc, Table};
 use crate::status::Status;
+use crate::stream_grace::{LAST_REPLIES_TIME, StreamGrace};
 use crate::trace::Tracer;
 use crate::v2::V2Api;
 use crate::watch_limits::WatchLimits;
@@ -47,6 +48,7 @@ impl Services {
         registry: &Registry,
     ) -> Arc<Self> {
         let (auth, audit, stop) = (Arc::new(auth), AuditSlot::default(), Sender::new(false));
+        let stream_grace = StreamGrace::new(node.clone());
         let authorizer = Arc::new(Authorizer::new(node.clone(), Arc::clone(&auth)));
         let (watch_limits, load) = (WatchLimits::new(limits.clients, registry), Arc::default());
         let v2 = V2Api::new(
@@ -54,6 +56,7 @@ impl Services {
             Arc::clone(&auth),
             Arc::clone(&audit),
             stop.subscribe(),
+            stream_grace.clone(),
             Arc::clone(&watch_limits),
             Arc::clone(&load),
             registry,
@@ -87,7 +90,21 @@ impl Services {
             backup_handlers: OnceLock::new(),
             serving: Sender::new(true),
             stop,
+            stream_grace,
         })
+    }
+
+    /// Waits for work that can take any time, and fails as soon as the member stops.
+    pub(super) async fn unless_stopped<T>(
+        &self,
+        work: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let mut stop = self.stop.subscribe();
+        tokio::select! {
+            biased;
+            result = work => result,
+            _ = stop.wait_for(|stop| *stop) => Err(error::STOPPED),
+        }
     }
 
     /// Sets the audit log for all calls from now on. It cannot be replaced.
@@ -181,8 +198,15 @@ impl Host for Services {
     }
 
     fn stream_grace(&self) -> BoxFuture<()> {
-        let node = self.node.clone();
-        Box::pin(async move { node.status().stream_grace().await })
+        Box::pin(self.stream_grace.clone().ended())
+    }
+
+    fn connection_grace(&self) -> BoxFuture<()> {
+        let streams = self.stream_grace();
+        Box::pin(async move {
+            streams.await;
+            tokio::time::sleep(LAST_REPLIES_TIME).await;
+        })
     }
 
     fn admit(

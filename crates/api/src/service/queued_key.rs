@@ -47,7 +47,7 @@ pub(super) fn header_revision(header: Option<&ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// Waits until no key of the queue has a create revision below this one.
+/// Waits until no key of the queue has a create revision below this one, or the member stops.
 ///
 /// A client watches only the key directly before its own, so that each deletion wakes one client
 /// instead of all.
@@ -66,7 +66,7 @@ pub(super) async fn wait_for_older_keys(
         let Some(older) = reply.kvs.first() else { return Ok(()) };
         let start_revision = header_revision(reply.header.as_ref());
         let mut watcher = client.watch(older.key.clone(), Bytes::new(), start_revision).await?;
-        while !contains_delete(&watcher.next().await?) {}
+        while !contains_delete(&client.services().unless_stopped(watcher.next()).await?) {}
     }
 }
 
