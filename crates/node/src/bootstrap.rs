@@ -622,6 +622,10 @@ fn raft_loop_options(options: &Options, segment_bytes: u64) -> RaftLoopOptions {
     RaftLoopOptions {
         tick: options.raft.tick,
         election_timeout: options.raft.tick * options.raft.election_ticks,
+        stall_timeout: options
+            .protections
+            .disk_stall_timeout
+            .unwrap_or(Options::DISK_STALL_TIMEOUT),
         defers_commits: options.storage.defers_commits,
         batch_interval: options.storage.batch_interval,
         batch_limit: options.storage.batch_limit,

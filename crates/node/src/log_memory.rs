@@ -9,6 +9,8 @@ use crate::wire::Payload;
 pub(crate) const ENTRY_OVERHEAD_BYTES: u64 = 160;
 /// A log of this size stays in memory even if there is no member to send it to.
 pub(crate) const SMALL_LOG_BYTES: u64 = 128 << 10;
+/// A member that crashes comes back with at most this much less than it has shown.
+const MAX_AHEAD_BYTES: u64 = 8 << 20;
 
 /// The division of [`Options::log_memory_bytes`].
 #[derive(Debug, Clone, Copy)]
@@ -20,6 +22,8 @@ pub(crate) struct LogMemory {
     /// The limit of the applied entries that are kept for members that are behind, and of the
     /// entries on their way to one member.
     pub(crate) kept_bytes: u64,
+    /// The limit of the entries that are applied and not synced yet.
+    pub(crate) ahead_bytes: u64,
     /// See [`Options::stalled_log_memory_bytes`].
     pub(crate) stalled_bytes: u64,
 }
@@ -31,6 +35,7 @@ impl LogMemory {
             total_bytes,
             backlog_bytes: total_bytes / 2,
             kept_bytes: total_bytes / 4,
+            ahead_bytes: (total_bytes / 8).min(MAX_AHEAD_BYTES),
             stalled_bytes: options.stalled_log_memory_bytes,
         }
     }

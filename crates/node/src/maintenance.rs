@@ -53,9 +53,6 @@ impl<'a> Maintenance<'a> {
             }
             let flush = self.driver.with_raft_loop(|it| it.flush(begun)).await?;
             let flush = flush.map_err(|_| Error::Stopped)?;
-            if flush.sealed {
-                self.driver.workers.committer.commit_sealed();
-            }
             // The next notification may be for an earlier commit, so the number decides.
             if flush.backend.commits() >= flush.commits {
                 return Ok(());

@@ -142,6 +142,8 @@ pub struct Feature {
 }
 
 impl Options {
+    /// The default of `--disk-stall-timeout`.
+    pub(crate) const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(2);
     /// etcd's interval between checkpoints of a lease, for which there is no flag.
     pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
     /// The value of [`Options::keys_per_step`] in a server. Each key may take a read of the disk.

@@ -4,12 +4,13 @@
 //! thread, the thread of a request, or a simulation.
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `proposals`, `log`, `log_writer`,
-//! `apply`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`, `failover`,
-//! `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`, `install_snapshot`,
-//! `lost_log`, `lost_position`, `history`, `history_marker`, `held_forwarded`, `v2`,
-//! `serving_learner`.
+//! `apply`, `apply_ahead`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`,
+//! `failover`, `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`,
+//! `install_snapshot`, `lost_log`, `lost_position`, `history`, `history_marker`, `held_forwarded`,
+//! `v2`, `serving_learner`.
 
 mod apply;
+mod apply_ahead;
 mod backlog;
 pub(crate) mod batch;
 mod catch_up;
@@ -61,6 +62,7 @@ use crate::transport::Peer;
 use crate::wire::{self, Payload};
 use apply::PendingApplies;
 pub use apply::Tap;
+use apply_ahead::HeldAnswers;
 use backlog::Backlog;
 use batch::Batch;
 use catch_up::CatchUp;
@@ -89,6 +91,8 @@ const TICKS_TO_HEAR: u32 = 3;
 pub(crate) struct RaftLoopOptions {
     pub(crate) tick: Duration,
     pub(crate) election_timeout: Duration,
+    /// The age of a sync from which on no entry is applied ahead of it.
+    pub(crate) stall_timeout: Duration,
     pub(crate) batch_interval: Duration,
     pub(crate) defers_commits: bool,
     pub(crate) batch_limit: usize,
@@ -138,7 +142,7 @@ pub(crate) struct AppliedRequest {
 /// The progress of [`RaftLoop::flush`].
 #[derive(Clone)]
 pub(crate) struct Flush {
-    /// Whether a buffer was sealed, which is now to be committed.
+    /// Whether a buffer was sealed.
     pub(crate) sealed: bool,
     /// The number of commits after which the db file has everything applied before the flush.
     pub(crate) commits: u64,
@@ -149,7 +153,7 @@ pub(crate) struct Flush {
 /// Work that a step leaves to other threads.
 #[derive(Default)]
 pub(crate) struct FollowUp {
-    /// Whether a buffer was sealed, which is to be committed.
+    /// Whether the sealed buffer is to be committed.
     pub(crate) commit: bool,
     /// Compactions to run.
     pub(crate) compactions: Vec<CompactJob>,
@@ -187,6 +191,7 @@ pub(crate) struct RaftLoop {
     pending_reads: PendingReads,
     pending_appends: PendingAppends,
     pending_applies: PendingApplies,
+    held_answers: HeldAnswers,
     backlog: Backlog,
     old_entries: OldEntries,
     /// Whether steps write and sync the log, instead of leaving that to a thread.
@@ -235,6 +240,7 @@ impl RaftLoop {
         context.member_status.term.set(found.term.0);
         context.member_status.committed.set(found.commit.0);
         context.member_status.set_applied(parts.state.applied().index);
+        context.member_status.durable.set(parts.state.applied().index);
         let raft_loop = Self {
             db_commits: DbCommits::new(&parts.state.views().backend, now + options.batch_interval),
             old_entries: OldEntries::new(parts.snapshots.last_index),
@@ -252,6 +258,7 @@ impl RaftLoop {
             pending_reads: PendingReads::default(),
             pending_appends: PendingAppends::default(),
             pending_applies: PendingApplies::default(),
+            held_answers: HeldAnswers::default(),
             backlog: Backlog::default(),
             sync_inline: true,
             election: Election::new(now),
@@ -303,6 +310,7 @@ impl RaftLoop {
         self.context.member_status.delays_proposals.set(false);
         self.pending_reads.clear();
         self.pending_applies = PendingApplies::default();
+        self.held_answers.clear();
     }
 
     fn try_step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
@@ -345,6 +353,8 @@ impl RaftLoop {
         self.plan_next_batch(has_proposed);
         self.snapshot_if_due()?;
         self.seal_if_due()?;
+        self.publish_durable_index();
+        self.follow_up.commit = self.begin_commit();
         self.context.member_status.syncs_log.set(self.pending_appends.is_syncing());
         Ok(std::mem::take(&mut self.follow_up))
     }
@@ -354,18 +364,23 @@ impl RaftLoop {
         loop {
             self.request_read_index();
             self.serve_old_entries()?;
-            while self.parts.raft.has_ready() {
+            while self.has_ready() {
                 self.process_ready()?;
             }
             self.clear_checkpoints_if_due();
             self.serve_lessor(false);
-            if !self.complete_appends()? && !self.parts.raft.has_ready() {
+            if !self.complete_appends()? && !self.has_ready() {
                 break;
             }
         }
         self.discard_ignored_snapshot();
         self.measure_backlog();
         self.limit_log_memory()
+    }
+
+    fn has_ready(&mut self) -> bool {
+        self.limit_apply_ahead();
+        self.parts.raft.has_ready()
     }
 
     fn process_ready(&mut self) -> Result<(), Fatal> {
@@ -496,9 +511,9 @@ impl RaftLoop {
         self.parts.raft.status().soft_state.leader
     }
 
-    /// Seals the buffer of applied changes, so that it can be committed to the db file. During a
-    /// commit that is not possible: call again after it, with the result of this call. Fails after
-    /// an error, because the buffer may contain a part of an entry.
+    /// Seals the buffer of applied changes, so that a step has it committed to the db file. During
+    /// a commit that is not possible: call again after it, with the result of this call. Fails
+    /// after an error, because the buffer may contain a part of an entry.
     pub(crate) fn flush(&mut self, begun: Option<Flush>) -> Result<Flush, Fatal> {
         if self.failed {
             return Err(Fatal::Failed);
@@ -515,6 +530,11 @@ impl RaftLoop {
         Ok(Flush { sealed, commits, backend })
     }
 
+    /// Returns true once for each sealed buffer, as soon as it may be committed.
+    pub(crate) fn begin_commit(&mut self) -> bool {
+        self.db_commits.begin(self.durable_index(), &self.parts.state.views().backend)
+    }
+
     /// Commits everything to the db file and closes the log. No other thread may be committing.
     pub(crate) fn close(&mut self) -> Result<(), Fatal> {
         self.drop_requests();
@@ -522,7 +542,9 @@ impl RaftLoop {
             return Err(Fatal::Failed);
         }
         let backend = self.parts.state.views().backend.clone();
+        self.sync_log_to(self.parts.state.applied().index)?;
         // First the sealed buffer, then the changes applied since.
+        self.db_commits.begin(self.parts.state.applied().index, &backend);
         backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
         self.parts.state.seal();
         backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;

@@ -88,7 +88,7 @@ impl<'a> Status<'a> {
             leader: member_status.leader.read(),
             raft_index: member_status.committed.read(),
             raft_term: member_status.term.read(),
-            raft_applied_index: member_status.applied.read(),
+            raft_applied_index: member_status.durable.read(),
             errors,
             db_size_in_use: signed(db.size_in_use()),
             is_learner: self.is_learner(),

@@ -44,6 +44,7 @@ pub struct Stepped {
     raft_loop: RaftLoop,
     corrected_members: usize,
     input: Input,
+    is_commit_due: bool,
     syncs: VecDeque<(u64, Arc<LogWriter>)>,
     reads: BTreeMap<u64, oneshot::Receiver<Result<(), Error>>>,
     /// The read that the supervisor has asked for.
@@ -76,6 +77,7 @@ impl Stepped {
             raft_loop,
             corrected_members,
             input: Input::default(),
+            is_commit_due: false,
             syncs: VecDeque::new(),
             reads: BTreeMap::new(),
             own_read: None,
@@ -118,7 +120,9 @@ impl Stepped {
         if follow_up.replaced.is_some() {
             save_checksums(self.views().backend.db()).map_err(pintle_mvcc::Error::from)?;
             self.compactions.clear();
+            self.is_commit_due = false;
         }
+        self.is_commit_due |= follow_up.commit;
         self.compactions.extend(follow_up.compactions);
         self.segments.extend(follow_up.next_segment);
         if let Some(LogJob { log, sync_number }) = follow_up.log {
@@ -168,8 +172,12 @@ impl Stepped {
         self.raft_loop.flush(None).is_ok_and(|flush| flush.sealed)
     }
 
-    /// Commits the sealed buffer to the db file. Returns whether there was one.
+    /// Commits the sealed buffer to the db file, unless it waits for a sync of the log. Returns
+    /// whether it has committed one.
     pub fn commit_sealed(&mut self) -> Result<bool, Fatal> {
+        if !std::mem::take(&mut self.is_commit_due) && !self.raft_loop.begin_commit() {
+            return Ok(false);
+        }
         let committed = self.views().backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
         Ok(committed.is_some())
     }

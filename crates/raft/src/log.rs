@@ -20,6 +20,8 @@ pub(crate) struct RaftLog<P, S> {
     applied: LogIndex,
     budget: ApplyBudget,
     apply_unstable: bool,
+    /// See [`crate::RawNode::allow_apply_ahead`].
+    pub(crate) apply_ahead_bytes: u64,
 }
 
 /// Limits the bytes of committed entries that were returned and not yet reported as applied.
@@ -46,6 +48,7 @@ impl<P: Payload, S: Storage<P>> RaftLog<P, S> {
             applied: before,
             budget: ApplyBudget { max: max_applying_bytes, used: 0, paused: false },
             apply_unstable,
+            apply_ahead_bytes: 0,
         }
     }
 
@@ -220,7 +223,19 @@ impl<P: Payload, S: Storage<P>> RaftLog<P, S> {
         if self.apply_unstable {
             return self.committed;
         }
-        self.committed.min(self.unstable.offset().prev())
+        let stable = self.unstable.offset().prev();
+        if self.committed <= stable {
+            return self.committed;
+        }
+        let term = self.storage.term(stable);
+        let (mut last, mut left) = (self.applying.max(stable), self.apply_ahead_bytes);
+        for entry in self.unstable.range(last.next(), self.committed.next()) {
+            if entry.body.is_conf_change() || term != Ok(entry.id.term) || entry.size() > left {
+                break;
+            }
+            (last, left) = (entry.id.index, left - entry.size());
+        }
+        last
     }
 
     /// Appends the next entries to apply to `into`, within the size limit. Returns their size in
@@ -238,6 +253,9 @@ impl<P: Payload, S: Storage<P>> RaftLog<P, S> {
         self.entries(self.applying.next(), end.next(), left, into)?;
         let returned = &into[before..];
         let bytes = returned.iter().map(Entry::size).sum();
+        let ahead = returned.iter().filter(|entry| entry.id.index >= self.unstable.offset());
+        self.apply_ahead_bytes =
+            self.apply_ahead_bytes.saturating_sub(ahead.map(Entry::size).sum());
         self.applying = self.applying + returned.len() as u64;
         self.budget.used = self.budget.used.saturating_add(bytes);
         self.budget.paused = self.budget.used >= self.budget.max || self.applying < end;
@@ -506,6 +524,20 @@ mod tests {
         assert!(!log.has_committed_entries());
         log.apply_unstable = true;
         assert_eq!(returned(&mut log), [3]);
+    }
+
+    #[test]
+    fn unstable_entries_are_returned_within_the_allowed_bytes_and_the_stable_term() {
+        let mut log = log(&[1, 1, 1, 1, 1, 2, 2], 1);
+        log.commit_to(LogIndex(4)).expect("the index is in the log");
+        log.apply_ahead_bytes = 2 * entry(1, 2).size();
+        assert_eq!(returned(&mut log), [1, 2, 3]);
+        assert!(!log.has_committed_entries(), "the bytes are used up");
+        log.apply_ahead_bytes = u64::MAX;
+        assert_eq!(returned(&mut log), [4]);
+        log.commit_to(LogIndex(7)).expect("the index is in the log");
+        assert_eq!(returned(&mut log), [5]);
+        assert!(!log.has_committed_entries());
     }
 
     #[test]

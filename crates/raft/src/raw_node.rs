@@ -252,6 +252,20 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
         self.raft.send_snapshot_to(to)
     }
 
+    /// Allows [`Ready::apply`] to return committed entries of this total size from now on, although
+    /// their append is not done. They end before a conf change, and with the term of the last stable
+    /// entry. The driver must not store their effects before [`RawNode::stable_index`] reaches them.
+    pub fn allow_apply_ahead(&mut self, bytes: u64) {
+        self.raft.log.apply_ahead_bytes = bytes;
+    }
+
+    /// Returns the index up to which the log on disk is known to equal this node's log. It falls
+    /// when a leader replaces entries. It is `None` while a snapshot is being installed.
+    pub fn stable_index(&self) -> Option<LogIndex> {
+        let unstable = &self.raft.log.unstable;
+        unstable.snapshot().is_none().then(|| unstable.offset().prev())
+    }
+
     /// Returns whether [`RawNode::ready`] would return any work.
     pub fn has_ready(&self) -> bool {
         let raft = &self.raft;

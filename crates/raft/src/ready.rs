@@ -84,7 +84,7 @@ pub struct StorageAppend<P> {
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "the entries must be applied and the ticket reported"]
 pub struct StorageApply<P> {
-    /// Committed and stored entries. Never empty.
+    /// Committed entries; never empty. They are stored, unless the driver has allowed others.
     pub entries: Vec<Entry<P>>,
     pub ticket: ApplyTicket,
 }

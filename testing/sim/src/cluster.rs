@@ -12,10 +12,11 @@
 //!
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`, `messages`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
-//! `lease_holder`, `slow_disks`, `supervision`, `member_changes`, `healer`, `data_loss`,
-//! `operator`, `final_checks`, `backups`, `endings`, `cases`, `scripts`. `rollbacks` is a
-//! simulation of its own.
+//! `lease_holder`, `slow_disks`, `apply_ahead`, `supervision`, `member_changes`, `healer`,
+//! `data_loss`, `operator`, `final_checks`, `backups`, `endings`, `cases`, `scripts`. `rollbacks`
+//! is a simulation of its own.
 
+mod apply_ahead;
 mod backups;
 mod cases;
 mod client_workload;
@@ -489,6 +490,9 @@ impl Cluster {
     }
 
     fn crash_host_for(&mut self, host: HostIndex, cut: bool, downtime_ms: u64) -> CheckResult {
+        self.report
+            .cases
+            .record_if(cut && self.is_ahead_of_log(host), Case::PowerFailureWhileAhead);
         match cut {
             true => self.report.power_cuts += 1,
             false => self.report.kills += 1,
@@ -599,6 +603,10 @@ impl Cluster {
         let machine = &mut self.hosts[host];
         let takes = machine.sync_duration.unwrap_or(Duration::from_millis(1));
         let Some(member) = &machine.member else { return };
+        if member.next_sync().is_none() {
+            machine.highest_synced_index =
+                machine.highest_synced_index.max(member.raft().last_index.0);
+        }
         if let Some(number) = member.next_sync().filter(|number| machine.syncing != *number) {
             machine.syncing = number;
             let spread = Duration::from_micros(self.random.below(takes.as_micros() as u64 + 1));

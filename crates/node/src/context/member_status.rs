@@ -28,6 +28,8 @@ pub(crate) struct MemberStatus {
     pub(crate) committed: Number,
     pub(crate) applied: Number,
     applied_changed: Notify,
+    /// The last entry that is applied, and synced in this member's log.
+    pub(crate) durable: Number,
     /// Notified at each tick of raft.
     pub(crate) ticked: Notify,
     /// This member leads, and has applied everything from before its term.

@@ -154,7 +154,7 @@ pub struct Protections {
 impl Default for Protections {
     fn default() -> Self {
         Self {
-            disk_stall_timeout: Some(Duration::from_secs(2)),
+            disk_stall_timeout: Some(crate::Options::DISK_STALL_TIMEOUT),
             slow_leader_transfer: true,
             move_clients: false,
             disk_space_warning: true,

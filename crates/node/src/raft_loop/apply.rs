@@ -16,13 +16,15 @@ use pintle_state::{
     Outcome, Rejected, Reply,
 };
 
+use super::apply_ahead::HeldAnswer;
+use super::propose::is_no_op;
 use super::queue::ResponseSender;
 use super::{AppliedRequest, PendingRequest, RaftLoop, ReceivedSnapshot};
 use crate::context::Context;
 use crate::observability::lifecycle_log;
 use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
 use crate::observability::slow_request_log::RequestTimings;
-use crate::storage::founding::Founding;
+use crate::storage::founding::{Founding, has_served};
 use crate::wire::{self, Payload};
 use crate::{Error, Fatal};
 
@@ -137,6 +139,7 @@ impl RaftLoop {
         let storage = self.parts.raft.storage_mut();
         storage.update_payloads(first..last.next(), |payload| payload.request = None);
         self.context.member_status.set_applied(last.0);
+        self.publish_durable_index();
         self.compact_log()
     }
 
@@ -246,6 +249,9 @@ impl RaftLoop {
         if is_new && let Some(publication) = &request.cluster_member_attr_set {
             let members = self.parts.state.views().members.list();
             let founding = Founding::by_request(id, publication, &members);
+            if !has_served(&members) {
+                self.sync_log_to(at.index)?;
+            }
             self.context.founding.record_if_first(&members, founding)?;
         }
         let committed = self.context.slow_apply_log.now();
@@ -283,7 +289,7 @@ impl RaftLoop {
         if let Some(compaction) = &request.compaction {
             self.compaction_applied(compaction.revision, &applied.outcome);
         }
-        if is_new && !super::propose::is_no_op(request) {
+        if is_new && !is_no_op(request) {
             self.record_applied(timings.committed, request, &applied.outcome, lease_keys);
         }
         if is_auth_change(&applied.effect) {
@@ -302,8 +308,15 @@ impl RaftLoop {
             let revision = applied.revision;
             let timings = RequestTimings { applied: self.context.slow_apply_log.now(), ..timings };
             let outcome = applied.outcome.map(|reply| AppliedRequest { reply, revision, timings });
-            // The caller may have gone away.
-            let _ = answer.send(outcome.map_err(Error::Rejected));
+            let outcome = outcome.map_err(Error::Rejected);
+            if is_routine(request) && !is_no_op(request) {
+                // The caller may have gone away.
+                let _ = answer.send(outcome);
+            } else {
+                let index = self.parts.state.applied().index;
+                self.held_answers.push_back(HeldAnswer { index, sender: answer, outcome });
+                self.publish_durable_index();
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 //! | if | then |
 //! |---|---|
 //! | the write buffers of the db file are full | no entry is applied until a commit ends |
-//! | over 5000 committed entries wait | the member's clients get "too many requests", as in etcd |
+//! | over 5000 committed and synced entries wait | clients get "too many requests", as in etcd |
 //! | unapplied entries take half of the log's memory | new requests wait, also large forwarded ones |
 //! | they take all of it | a follower drops appends |
 //! | its db file is stalled | it takes further ones up to a reserve, since the quorum may need it |
@@ -35,7 +35,7 @@ const SMALL_REQUEST_BYTES: u64 = 64 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     committed_entries: u64,
-    /// The memory of all unapplied entries.
+    /// The memory of all entries that are not applied, or not synced.
     bytes: u64,
     /// While requests wait and the write buffers are full: the applied index, and the time since
     /// which it has not changed.
@@ -45,11 +45,13 @@ pub(super) struct Backlog {
 impl RaftLoop {
     /// Updates the backlog. Call it when all output of raft is processed.
     pub(super) fn measure_backlog(&mut self) {
-        let applied = self.parts.state.applied().index;
-        let committed = self.parts.raft.status().hard_state.commit.0;
-        let bytes = memory_after(self.parts.raft.storage(), LogIndex(applied));
-        let is_full =
-            bytes >= self.options.log_memory.backlog_bytes && self.are_write_buffers_full();
+        let (raft, applied) = (&self.parts.raft, self.parts.state.applied().index);
+        let synced = raft.stable_index().unwrap_or_default();
+        // Entries that only wait for a sync are no overload.
+        let committed = raft.status().hard_state.commit.min(synced).0;
+        let bytes = memory_after(raft.storage(), LogIndex(self.durable_index()));
+        let waits_for_db = self.are_write_buffers_full() && !self.db_commits.waits_for_log();
+        let is_full = bytes >= self.options.log_memory.backlog_bytes && waits_for_db;
         let stall = self.backlog.stall.filter(|(index, _)| *index == applied);
         self.backlog = Backlog {
             committed_entries: committed.saturating_sub(applied),

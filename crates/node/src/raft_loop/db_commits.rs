@@ -6,6 +6,10 @@
 //! The guarantee: a change is sealed within [`MAX_DEFERRAL`] and one tick, unless the previous
 //! commit still runs. All snapshots, hashes and backups ask for a commit of their own.
 //! A compaction and a change of the cluster or its users end the deferral.
+//!
+//! A sealed buffer waits until the log has synced all its entries, because no member starts with a
+//! db file that is ahead of its log. Sealing cannot wait for that instead: under a steady load, the
+//! last applied entry of a member with a slow disk is never synced.
 
 use std::time::Duration;
 
@@ -27,6 +31,8 @@ pub(super) struct DbCommits {
     appended_at: Duration,
     /// The number of sealed buffers.
     seals: u64,
+    /// The last entry of the sealed buffer, until its commit begins.
+    waiting_index: Option<u64>,
     /// The raft snapshot that is due once the last sealed buffer is committed.
     due_snapshot: Option<DueSnapshot>,
     /// A lower storage version that is not announced yet, and the number of its commit.
@@ -40,6 +46,7 @@ impl DbCommits {
             deferred_until: Duration::ZERO,
             appended_at: Duration::ZERO,
             seals: backend.commits(),
+            waiting_index: None,
             lowered_version: None,
             due_snapshot: None,
         }
@@ -82,9 +89,21 @@ impl DbCommits {
         self.seals
     }
 
-    pub(super) fn on_sealed(&mut self, due_snapshot: Option<DueSnapshot>) {
+    pub(super) fn on_sealed(&mut self, index: u64, due_snapshot: Option<DueSnapshot>) {
         self.seals += 1;
+        self.waiting_index = Some(index);
         self.due_snapshot = due_snapshot;
+    }
+
+    /// Returns whether the commit of the sealed buffer begins now. The caller must have it made.
+    pub(super) fn begin(&mut self, durable_index: u64, backend: &Backend) -> bool {
+        let has_bypassed_gate = self.waiting_index.is_some() && self.are_done(backend);
+        assert!(!has_bypassed_gate, "a buffer is committed only after its entries are synced");
+        self.waiting_index.take_if(|index| *index <= durable_index).is_some()
+    }
+
+    pub(super) fn waits_for_log(&self) -> bool {
+        self.waiting_index.is_some()
     }
 
     /// Remembers a snapshot of a state that the db file has already.
@@ -135,6 +154,7 @@ mod tests {
                 deferred_until: ms(0),
                 appended_at: ms(appended_at),
                 seals: 0,
+                waiting_index: None,
                 lowered_version: None,
                 due_snapshot: None,
             };

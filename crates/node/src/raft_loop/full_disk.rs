@@ -30,7 +30,9 @@ impl RaftLoop {
     fn save_snapshot_now(&mut self) -> Result<(), Fatal> {
         // The start may have corrected the members.
         self.seal();
-        self.parts.state.views().backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
+        if self.begin_commit() {
+            self.parts.state.views().backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
+        }
         let Some(due) = DueSnapshot::of(&self.parts.state) else { return Ok(()) };
         let record = match self.parts.snapshots.job(due).run() {
             Ok(written) => written.record,

@@ -68,6 +68,10 @@ impl RaftLoop {
             Verdict::Ignore => self.question_leader(message),
             Verdict::Stop(found) => {
                 let reason = found.to_string();
+                // The marker counts only beside a log that has the last applied entry.
+                if let Err(error) = self.sync_log_to(self.parts.state.applied().index) {
+                    tracing::error!(%error, "failed to sync the last entries of the log");
+                }
                 history_marker::save(&self.context, &self.parts, &reason);
                 return Err(Fatal::AnotherHistory(reason));
             }

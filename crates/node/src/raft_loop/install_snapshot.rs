@@ -97,11 +97,11 @@ impl RaftLoop {
         self.cancel_outgoing_snapshots();
         self.auto_compaction = None;
         self.db_commits.replace_backend(&self.parts.state.views().backend);
-        self.follow_up.commit = false;
         self.follow_up.compactions =
             self.parts.state.take_resumed_compaction().into_iter().collect();
         self.follow_up.replaced = Some(self.parts.state.views().clone());
         self.context.member_status.set_applied(index);
+        self.context.member_status.durable.set(index);
         self.leases.checkpoints_stored();
         self.update_peers();
         self.give_up_after_snapshot();

@@ -47,11 +47,17 @@ pub(super) struct PendingAppends {
     /// Number of the sync that is in progress, and how many of the waiting appends it covers.
     syncing: Option<(u64, usize)>,
     last_number: u64,
+    last_sync_start: Duration,
 }
 
 impl PendingAppends {
     pub(super) fn is_syncing(&self) -> bool {
         self.syncing.is_some()
+    }
+
+    /// Returns the age of the sync that is in progress; zero if there is none.
+    pub(super) fn sync_time(&self, now: Duration) -> Duration {
+        self.syncing.map_or(Duration::ZERO, |_| now.saturating_sub(self.last_sync_start))
     }
 
     fn record_durable(&mut self, index: u64, now: Duration) {
@@ -140,6 +146,7 @@ impl RaftLoop {
         self.report_appended(without_sync)?;
         if !self.pending_appends.waiting.is_empty() {
             self.pending_appends.last_number += 1;
+            self.pending_appends.last_sync_start = self.now;
             let number = self.pending_appends.last_number;
             self.pending_appends.syncing = Some((number, self.pending_appends.waiting.len()));
             self.follow_up.log = Some(self.log_job(Some(number)));
@@ -198,7 +205,7 @@ impl RaftLoop {
             let member = others.find(|(other, _)| *other == id);
             member.is_some_and(|(_, member)| member.matched().0 + kept < applied.index)
         });
-        let keep_from = applied.index.saturating_sub(kept);
+        let keep_from = applied.index.saturating_sub(kept).min(self.durable_index());
         let first = self.parts.raft.storage().first_index().0;
         let has_too_many = keep_from > first + KEPT_ENTRIES_WITHOUT_PEERS.min(kept);
         if has_too_many && !sending && !self.awaits_first_acknowledgement() {
@@ -213,7 +220,7 @@ impl RaftLoop {
     /// the disk may have no space to keep them.
     pub(super) fn limit_log_memory(&mut self) -> Result<(), Fatal> {
         let (storage, limits) = (self.parts.raft.storage(), self.options.log_memory);
-        let applied = self.parts.raft.status().applied;
+        let applied = self.parts.raft.status().applied.min(LogIndex(self.durable_index()));
         let max_bytes = match self.outgoing_snapshots.keeps_log(self.now, |_| true) {
             true => limits.total_bytes,
             false => limits.total_bytes.min(limits.kept_bytes + memory_after(storage, applied)),
@@ -284,7 +291,6 @@ impl RaftLoop {
             }
         }
         if due && self.seal() {
-            self.follow_up.commit = true;
             self.db_commits.schedule_seal(now + self.options.batch_interval);
             if self.options.defers_commits {
                 self.db_commits.defer(now);
@@ -306,7 +312,7 @@ impl RaftLoop {
         if sealed {
             self.pending_applies.unsealed_bytes = 0;
             let due_snapshot = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
-            self.db_commits.on_sealed(due_snapshot);
+            self.db_commits.on_sealed(self.parts.state.applied().index, due_snapshot);
             self.prepare_outgoing_snapshots();
         } else if !self.parts.state.is_applying()
             && self.db_commits.are_done(&self.parts.state.views().backend)

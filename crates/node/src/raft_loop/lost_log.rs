@@ -149,7 +149,7 @@ impl RaftLoop {
             self.warn_of_follower(message, index);
             return Ok(());
         }
-        let index = index.min(status.applied);
+        let index = index.min(status.applied).min(LogIndex(self.durable_index()));
         if is_lost {
             self.old_entries.require_snapshot(message.from);
         }

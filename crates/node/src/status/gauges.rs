@@ -23,7 +23,7 @@ impl Status<'_> {
         metrics.disk_stalled.set(i64::from(self.is_disk_stalled()));
         metrics.moves_clients.set(i64::from(*self.moves_clients().borrow()));
         metrics.proposals_committed.set(signed(member_status.committed.read()));
-        metrics.proposals_applied.set(signed(member_status.applied.read()));
+        metrics.proposals_applied.set(signed(member_status.durable.read()));
         metrics.quota_bytes.set(quota_bytes(&views));
         metrics.quota_used_bytes.set(signed(views.used_bytes()));
         metrics.db_size.set(signed(views.backend.db().size()));

@@ -68,6 +68,11 @@ impl Stepped {
         self.raft_loop.state().applied()
     }
 
+    /// Returns whether the member has applied entries that it has not synced.
+    pub fn is_ahead_of_log(&self) -> bool {
+        self.applied().index > self.raft_loop.durable_index()
+    }
+
     /// Returns the id of the member.
     pub fn member_id(&self) -> u64 {
         self.context.member_id

@@ -87,8 +87,7 @@ impl FoundingRecord {
         members: &[Member],
         founding: Option<Founding>,
     ) -> Result<(), Fatal> {
-        let has_served = members.iter().any(|member| !member.client_urls.is_empty());
-        let Some(founding) = founding.filter(|_| !has_served) else { return Ok(()) };
+        let Some(founding) = founding.filter(|_| !has_served(members)) else { return Ok(()) };
         let (path, text) = (&self.path, format!("{FIRST_LINE}{}\n", founding.encode()));
         *self.founding.lock().unwrap_or_else(PoisonError::into_inner) = Some(founding);
         match marker_file::write(&*self.disk, path, &text) {
@@ -100,4 +99,9 @@ impl FoundingRecord {
             written => written.map_err(Fatal::io("write", path)),
         }
     }
+}
+
+/// Returns whether any of the members has published its client URLs.
+pub(crate) fn has_served(members: &[Member]) -> bool {
+    members.iter().any(|member| !member.client_urls.is_empty())
 }

@@ -80,6 +80,8 @@ pub(crate) struct TestMember {
     pub(crate) is_isolated: bool,
     /// Whether it runs no steps while its clock advances.
     pub(crate) is_paused: bool,
+    /// Whether the syncs of its log do not return.
+    pub(crate) is_stalled: bool,
 }
 
 pub(crate) struct TestCluster {
@@ -87,7 +89,7 @@ pub(crate) struct TestCluster {
     /// Revision or error of each finished request, by its id.
     pub(crate) outcomes: BTreeMap<u64, Result<i64, String>>,
     /// Whether each finished read has succeeded, by its id.
-    reads: BTreeMap<u64, bool>,
+    pub(crate) reads: BTreeMap<u64, bool>,
 }
 
 pub(crate) fn url(number: usize) -> String {
@@ -129,6 +131,7 @@ impl TestCluster {
             stepped,
             is_isolated,
             is_paused,
+            is_stalled: false,
         });
         self.start(self.members.len() - 1);
     }
@@ -169,7 +172,9 @@ impl TestCluster {
                 continue;
             };
             stepped.step(member.clock.now()).expect("the step succeeds");
-            stepped.sync();
+            if !member.is_stalled {
+                stepped.sync();
+            }
             stepped.commit_sealed().expect("the disk works");
             while stepped.step_compaction(100).expect("the disk works").is_some() {}
             for (id, outcome) in stepped.outcomes() {

@@ -1,5 +1,6 @@
 //! Tests of a single member with its threads, on a real disk.
 
+mod apply_ahead;
 mod bootstrap;
 mod cluster;
 mod damage;

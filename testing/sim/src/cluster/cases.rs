@@ -26,6 +26,12 @@ cases! {
     LogAfterSnapshot,
     /// A leader renews a lease while committed entries wait for its disk.
     RenewalDuringSync,
+    /// The power of a member fails while it has applied more than it has synced.
+    PowerFailureWhileAhead,
+    /// The power of all others fails at the same time.
+    PowerFailureOfAllWhileAhead,
+    /// Such a member has synced entries with the applied indexes, which a leader has replaced.
+    AheadOfReplacedEntries,
     /// Another thread applies a request.
     LongApply,
     /// A member has read entries from its disk for another one.

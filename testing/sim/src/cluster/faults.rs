@@ -24,6 +24,7 @@ impl Cluster {
             Scenario::LeaderCrashes { others } => return self.crash_leader(others),
             Scenario::LeaderFaults => return self.next_leader_fault(),
             Scenario::SlowDisks => return self.next_slow_disks(),
+            Scenario::ApplyAhead => return self.next_fault_while_ahead(),
             Scenario::RandomFaults | Scenario::NoFaults => {}
         }
         let pause = 1 + self.random.below(2 * self.faults.pause_ms);

@@ -158,6 +158,8 @@ pub(super) struct Host {
     pub(super) sync_duration: Option<Duration>,
     /// The number of the sync in progress.
     pub(super) syncing: u64,
+    /// The highest index that its log has had while all of it was synced.
+    pub(super) highest_synced_index: u64,
     /// The time of the next scheduled step.
     pub(super) wake: Option<Duration>,
     /// The earliest time of the next step of its supervisor.
@@ -195,6 +197,7 @@ impl Host {
             paused_until: None,
             sync_duration: None,
             syncing: 0,
+            highest_synced_index: 0,
             wake: None,
             next_supervision: Duration::ZERO,
             has_left: false,

@@ -15,7 +15,7 @@ impl Cluster {
     pub(super) fn send(&mut self, host: HostIndex) -> CheckResult {
         let now = self.now();
         let sent = self.hosts[host].take_sent();
-        for message in sent.messages {
+        for message in sent.messages.into_iter().chain(self.early_acknowledgement(host)) {
             if self.is_checked(host) {
                 self.committed_state.check_vote(&message)?;
             }

@@ -204,6 +204,8 @@ pub enum Scenario {
     LeaderFaults,
     /// The disk of the leader is slow or stalled, or all disks are slow.
     SlowDisks,
+    /// The power fails while a member has applied entries that it has not synced.
+    ApplyAhead,
 }
 
 impl Scenario {
@@ -222,6 +224,12 @@ pub enum ClusterBug {
     RefusalsAsVotes,
     /// Responses to appends arrive with an index that is too high.
     TooHighAppendResponse,
+    /// A follower acknowledges entries before it has synced them.
+    EarlyAcknowledgement,
+    /// The db file is committed although the log has not synced its entries.
+    CommitBeforeSync,
+    /// The same, but only if the log has synced other entries with those indexes.
+    CommitTrustsReplacedEntries,
     /// One member receives altered entries.
     AlteredEntries,
     /// Linearizable reads are answered without a read barrier.

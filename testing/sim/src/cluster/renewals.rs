@@ -131,7 +131,8 @@ impl Cluster {
         result: Result<Option<i64>, Error>,
     ) -> CheckResult {
         let waits_for_disk = self.hosts[host].member.as_ref().is_some_and(|member| {
-            let is_behind = member.raft().hard_state.commit.0 > member.applied().index;
+            let is_behind = member.raft().hard_state.commit.0 > member.applied().index
+                || member.is_ahead_of_log();
             member.leads() && member.next_sync().is_some() && is_behind
         });
         let is_renewed = matches!(result, Ok(Some(_)));

@@ -38,6 +38,21 @@ fn detects_an_acknowledged_but_missing_append() {
 }
 
 #[test]
+fn detects_files_and_acknowledgements_that_are_ahead_of_the_log() {
+    for (bug, checker) in [
+        (ClusterBug::CommitBeforeSync, Checker::Bootstrap),
+        (ClusterBug::CommitTrustsReplacedEntries, Checker::Bootstrap),
+        (ClusterBug::EarlyAcknowledgement, Checker::Raft),
+    ] {
+        let (scenario, members) = (Scenario::ApplyAhead, Some(3));
+        let plan = ClusterPlan { bug: Some(bug), scenario, members, ..ClusterPlan::default() };
+        let mut violations = (0..100).filter_map(|seed| run_cluster(seed, plan).err());
+        let violation = violations.find(|violation| violation.checker == checker);
+        eprintln!("{bug:?}: {}", violation.expect("the bug is detected"));
+    }
+}
+
+#[test]
 fn detects_altered_entries() {
     is_detected(ClusterBug::AlteredEntries, &[Checker::Raft]);
 }

@@ -140,7 +140,28 @@ fn a_slow_leader_hands_over_unless_all_disks_are_slow() {
     assert!(sum.stalls > 0, "{sum:?}");
 }
 
-/// The followers commit entries that the leader cannot apply until its sync ends.
+#[test]
+fn nothing_is_lost_if_the_power_fails_while_applies_are_ahead() {
+    let sum = run_plans(seeds(16), |seed| ClusterPlan {
+        scenario: Scenario::ApplyAhead,
+        time: Duration::from_secs(15),
+        members: Some(if seed % 5 == 0 { 5 } else { 3 }),
+        makes_backups: seed % 7 == 0,
+        has_large_store: seed % 3 == 0,
+        ..plan(seed)
+    });
+    let cases = [
+        Case::PowerFailureWhileAhead,
+        Case::PowerFailureOfAllWhileAhead,
+        Case::AheadOfReplacedEntries,
+    ];
+    for case in cases {
+        eprintln!("{case:?}: {}", sum.cases.of(case));
+        assert!(sum.cases.of(case) > 0 || seeds(16).count() < 16, "{case:?}");
+    }
+}
+
+/// The followers commit entries that the leader has not synced yet.
 #[test]
 fn renewals_do_not_wait_for_the_disk_of_the_leader() {
     let scenario = Scenario::LeaderFaults;

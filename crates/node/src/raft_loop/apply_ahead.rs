@@ -1,0 +1,77 @@
+//! Applies committed entries in memory before this member has synced them.
+//!
+//! The guarantee: while a quorum has healthy disks, a member whose syncs are slow answers reads,
+//! writes and watches at the quorum's speed. That ends when a sync counts as stalled, or at a limit
+//! in bytes. Its files never have the effect of an entry that its own log could still lose.
+//!
+//! Acknowledgements and votes wait for the sync as always, so a committed entry is durable at a
+//! quorum. An applied entry is *durable* once this member has synced it too. These wait for that:
+//!
+//! - The commit of a sealed buffer, and with it all snapshots and images (`db_commits`).
+//! - The removal of entries from memory, and their end as a backlog.
+//! - The applied index in the member's status and metrics.
+//! - The answers to requests that are not about keys or leases. Health checks, `diagnose` and a
+//!   learner before its promotion use such requests to find out whether the disk works.
+
+use std::collections::VecDeque;
+
+use pintle_raft::LogIndex;
+
+use super::queue::ResponseSender;
+use super::{AppliedRequest, RaftLoop};
+use crate::log_memory::memory_after;
+use crate::{Error, Fatal};
+
+/// The answer to the request of an entry.
+pub(super) struct HeldAnswer {
+    pub(super) index: u64,
+    pub(super) sender: ResponseSender,
+    pub(super) outcome: Result<AppliedRequest, Error>,
+}
+
+/// The answers that wait until their entries are durable, the oldest first.
+pub(super) type HeldAnswers = VecDeque<HeldAnswer>;
+
+impl RaftLoop {
+    /// Returns the last entry that is both applied and synced. It never falls, because no leader
+    /// replaces a committed entry.
+    pub(crate) fn durable_index(&self) -> u64 {
+        match self.parts.raft.stable_index() {
+            Some(stable) => stable.0.min(self.parts.state.applied().index),
+            None => self.context.member_status.durable.read(),
+        }
+    }
+
+    /// Tells raft how many more bytes may be applied before they are synced.
+    pub(super) fn limit_apply_ahead(&mut self) {
+        let raft = &mut self.parts.raft;
+        let stable = raft.stable_index().unwrap_or(LogIndex::ZERO);
+        let [unsynced_bytes, waiting_bytes] =
+            [stable, raft.status().applying].map(|index| memory_after(raft.storage(), index));
+        let ahead_bytes = unsynced_bytes.saturating_sub(waiting_bytes);
+        let is_stalled = self.pending_appends.sync_time(self.now) >= self.options.stall_timeout;
+        let limit = if is_stalled { 0 } else { self.options.log_memory.ahead_bytes };
+        raft.allow_apply_ahead(limit.saturating_sub(ahead_bytes));
+    }
+
+    /// Publishes the durable index, and sends the answers that have waited for it.
+    pub(super) fn publish_durable_index(&mut self) {
+        let durable = self.durable_index();
+        self.context.member_status.durable.set(durable);
+        while let Some(held) = self.held_answers.pop_front_if(|held| held.index <= durable) {
+            // The caller may have gone away.
+            let _ = held.sender.send(held.outcome);
+        }
+    }
+
+    /// Waits on this thread until the log on disk has an entry that raft has returned for apply.
+    /// Raft does not learn of this sync.
+    pub(super) fn sync_log_to(&mut self, index: u64) -> Result<(), Fatal> {
+        if self.parts.raft.stable_index() < Some(LogIndex(index)) {
+            self.queue_append(&[]);
+            self.write_now()?;
+            self.parts.log.sync()?;
+        }
+        Ok(())
+    }
+}
