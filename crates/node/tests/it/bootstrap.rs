@@ -46,6 +46,7 @@ pub(crate) fn add_member(cluster: &mut TestCluster, learner: bool) -> usize {
         ..member.options.clone()
     };
     cluster.members.push(TestMember {
+        is_stalled: false,
         disk: SimDisk::new(number as u64),
         clock: member.clock.clone(),
         options,

@@ -33,6 +33,7 @@ mod recover;
 mod serving_learners;
 mod sick_disks;
 mod stale_reads;
+mod stopping;
 mod unusual_entries;
 mod warnings;
 mod watch_client;

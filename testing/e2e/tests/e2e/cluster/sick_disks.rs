@@ -38,6 +38,19 @@ fn start_writes(cluster: &Cluster) -> BackgroundClient {
     cluster.start_client(ClientOptions { leases: 0, ..ClientOptions::default() }).unwrap()
 }
 
+/// Watches a key at the first member.
+fn watch(cluster: &Cluster, key: &'static str) -> pintle_e2e::Call {
+    cluster.runtime().block_on(async {
+        let client = GrpcClient::connect(cluster.member(0).address()).await.unwrap();
+        let mut watch = client.open(pintle_proto::rpc::WATCH.path).await.unwrap();
+        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+        let request_union = Some(RequestUnion::CreateRequest(create));
+        watch.send(&WatchRequest { request_union }).unwrap();
+        assert!(watch.next::<WatchResponse>().await.unwrap().unwrap().created);
+        watch
+    })
+}
+
 pub(super) fn metric(cluster: &Cluster, at: usize, name: &str) -> u64 {
     let (_, page) = cluster.member(at).get("/metrics").unwrap();
     let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -209,6 +222,39 @@ fn by_default_a_client_is_served_through_a_stall_and_a_slow_disk() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
+fn a_follower_serves_ahead_of_its_log_fails_its_health_check_and_leaves_files_for_etcd() {
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let flags = &crate::timing::STABLE_LEADER[..1];
+    let mut cluster = start("ahead", &etcd, flags);
+    // etcd ignores an unknown variable.
+    cluster.set_variable("ETCD_DISK_STALL_TIMEOUT", "10m");
+    cluster.move_leader(1).unwrap();
+    cluster.restart(0).unwrap();
+    let mut watch = watch(&cluster, "key");
+    cluster.stall_syncs(0, Files::Log);
+    let get = RangeRequest { key: "key".into(), ..RangeRequest::default() };
+    for version in 1..=20 {
+        let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+        cluster.call(version as usize % 2, &put).unwrap();
+        assert_eq!(cluster.call(0, &get).unwrap().kvs[0].version, version);
+        let response = cluster.runtime().block_on(watch.next::<WatchResponse>());
+        assert_eq!(response.unwrap().unwrap().events.len(), 1);
+    }
+    let status = cluster.status(0).unwrap();
+    assert!(status.raft_applied_index + 20 <= status.raft_index, "{status:?}");
+    let mut health = Command::new(pintle.path);
+    health.args(["endpoint", "health", "--endpoints", &cluster.member(0).endpoint()]);
+    let output = pintle_e2e::run(&mut health, "", cluster.temp_dir().path()).unwrap();
+    assert!(output.code == 1 && output.stderr.contains("is unhealthy"), "{output:?}");
+
+    cluster.kill(0).unwrap();
+    cluster.heal_syncs(0);
+    cluster.restart_as(0, &etcd).unwrap();
+    assert_eq!(cluster.call_until_ok(0, &get).unwrap().kvs[0].version, 20);
+}
+
+#[test]
 fn each_protection_can_be_turned_off() {
     let flags = ["--slow-leader-transfer=false", "--disk-stall-timeout=0"];
     let cluster = start("unprotected", &Server::pintle(), &flags);
@@ -336,18 +382,13 @@ fn connect_and_wait(cluster: &Cluster, at: usize) -> TcpStream {
 fn a_stalled_follower_sends_its_clients_away_only_while_others_serve() {
     let mut cluster = start("move", &Server::pintle(), &["--auto-tls", MOVE]);
     cluster.move_leader(1).unwrap();
-    let (_client, mut watch) = cluster.runtime().block_on(async {
-        let client = GrpcClient::connect(cluster.member(0).address()).await.unwrap();
-        let mut watch = client.open("/etcdserverpb.Watch/Watch").await.unwrap();
-        let create = WatchCreateRequest { key: "unused".into(), ..Default::default() };
-        let request_union = Some(RequestUnion::CreateRequest(create));
-        watch.send(&WatchRequest { request_union }).unwrap();
-        assert!(watch.next::<WatchResponse>().await.unwrap().unwrap().created);
-        (client, watch)
-    });
+    let mut watch = watch(&cluster, "unused");
     cluster.stall_syncs(0, Files::Log);
+    // The member serves what the others commit until its log counts as stalled.
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };
-    (0..2).for_each(|_| drop(cluster.call_until_ok(1, &put).unwrap()));
+    cluster.call_until_ok(1, &put).unwrap();
+    wait_for_metric(&cluster, 0, STALLED, 1);
+    cluster.call_until_ok(1, &put).unwrap();
     let ended = cluster.runtime().block_on(pintle_e2e::reply_within(TIMEOUT, watch.finish()));
     assert_eq!(ended.unwrap_err().message, "etcdserver: request timed out");
 

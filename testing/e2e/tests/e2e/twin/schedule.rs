@@ -245,12 +245,16 @@ impl Schedule {
         self.steps.iter().any(|step| step.fault == fault)
     }
 
-    /// Returns whether the first leader is cut off from both other members.
+    /// Returns whether the first leader is cut off from both other members, by one fault or by two
+    /// at the same time.
     pub(super) fn cuts_off_leader(&self) -> bool {
-        self.steps.iter().any(|step| {
-            matches!(step.fault, Fault::Isolate | Fault::CutIncoming | Fault::CutOutgoing)
-                && step.roles().contains(&Role::Leader)
-        })
+        let cuts_to = |follower| {
+            let links = [(Role::Leader, follower), (follower, Role::Leader)];
+            let cuts = self.steps.iter().filter(|step| step.fault.part() == Part::Links);
+            cuts.filter(move |step| step.links().iter().any(|link| links.contains(link)))
+        };
+        cuts_to(Role::FirstFollower)
+            .any(|first| cuts_to(Role::SecondFollower).any(|second| first.overlaps(second)))
     }
 
     pub(super) fn target_of(&self, fault: Fault) -> Option<Role> {
