@@ -214,7 +214,7 @@ async fn probe_writes(cluster: &mut Cluster, time_limit: Duration) {
     let voters: Vec<_> = cluster.endpoints.iter().filter(|state| state.works()).collect();
     let ask = |client: ClusterClient| async move {
         let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
-        // Twice, since a member may apply an entry that others have synced before its own sync.
+        // Twice, since etcd may apply an entry that others have synced before its own sync.
         client.read(&request).await?;
         client.read(&request).await
     };

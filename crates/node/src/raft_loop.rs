@@ -315,7 +315,7 @@ impl RaftLoop {
 
     fn try_step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
         self.now = now;
-        self.pending_reads.applied(self.parts.state.applied().index);
+        self.answer_reads();
         self.pending_applies.begin_step();
         self.check_contact();
         // Messages come first: a member that was suspended must not act on an outdated state.
@@ -354,6 +354,7 @@ impl RaftLoop {
         self.snapshot_if_due()?;
         self.seal_if_due()?;
         self.publish_durable_index();
+        self.answer_reads();
         self.follow_up.commit = self.begin_commit();
         self.context.member_status.syncs_log.set(self.pending_appends.is_syncing());
         Ok(std::mem::take(&mut self.follow_up))
@@ -418,10 +419,7 @@ impl RaftLoop {
         if let Some(apply) = ready.apply.take() {
             self.apply(apply)?;
         }
-        // Readers see an installed snapshot only after this step.
-        if self.follow_up.replaced.is_none() {
-            self.pending_reads.applied(self.parts.state.applied().index);
-        }
+        self.answer_reads();
         self.ready = ready;
         Ok(())
     }

@@ -110,6 +110,14 @@ pub(crate) struct RequestTimings {
     pub(crate) applied: Duration,
 }
 
+impl RequestTimings {
+    /// Counts the time since the apply as a part of the sync, for which the answer has waited.
+    pub(crate) fn add_late_sync(&mut self, now: Duration) {
+        self.committed += now.saturating_sub(self.applied);
+        (self.durable, self.applied) = (Some(self.committed), now);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

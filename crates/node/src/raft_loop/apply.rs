@@ -161,7 +161,7 @@ impl RaftLoop {
             return Ok(());
         }
         self.apply_pending()?;
-        self.pending_reads.applied(self.parts.state.applied().index);
+        self.answer_reads();
         self.pending_applies.snapshot.take().map_or(Ok(()), |it| self.offer_snapshot(it))
     }
 
@@ -309,13 +309,13 @@ impl RaftLoop {
             let timings = RequestTimings { applied: self.context.slow_apply_log.now(), ..timings };
             let outcome = applied.outcome.map(|reply| AppliedRequest { reply, revision, timings });
             let outcome = outcome.map_err(Error::Rejected);
-            if is_routine(request) && !is_no_op(request) {
+            let index = self.parts.state.applied().index;
+            let may_precede_sync = is_routine(request) && !is_no_op(request);
+            if may_precede_sync || index <= self.durable_index() {
                 // The caller may have gone away.
                 let _ = answer.send(outcome);
             } else {
-                let index = self.parts.state.applied().index;
                 self.held_answers.push_back(HeldAnswer { index, sender: answer, outcome });
-                self.publish_durable_index();
             }
         }
     }

@@ -42,15 +42,33 @@ impl RaftLoop {
         }
     }
 
+    fn is_sync_stalled(&self) -> bool {
+        self.pending_appends.sync_time(self.now) >= self.options.stall_timeout
+    }
+
+    /// Answers the confirmed reads whose entries are applied. During a stall these must be durable,
+    /// because many health checks only read.
+    pub(super) fn answer_reads(&mut self) {
+        // Readers see an installed snapshot only after this step.
+        if self.follow_up.replaced.is_some() {
+            return;
+        }
+        let applied = self.parts.state.applied().index;
+        self.pending_reads.applied(if self.is_sync_stalled() {
+            self.durable_index()
+        } else {
+            applied
+        });
+    }
+
     /// Tells raft how many more bytes may be applied before they are synced.
     pub(super) fn limit_apply_ahead(&mut self) {
+        let limit = if self.is_sync_stalled() { 0 } else { self.options.log_memory.ahead_bytes };
         let raft = &mut self.parts.raft;
         let stable = raft.stable_index().unwrap_or(LogIndex::ZERO);
         let [unsynced_bytes, waiting_bytes] =
             [stable, raft.status().applying].map(|index| memory_after(raft.storage(), index));
         let ahead_bytes = unsynced_bytes.saturating_sub(waiting_bytes);
-        let is_stalled = self.pending_appends.sync_time(self.now) >= self.options.stall_timeout;
-        let limit = if is_stalled { 0 } else { self.options.log_memory.ahead_bytes };
         raft.allow_apply_ahead(limit.saturating_sub(ahead_bytes));
     }
 
@@ -58,7 +76,10 @@ impl RaftLoop {
     pub(super) fn publish_durable_index(&mut self) {
         let durable = self.durable_index();
         self.context.member_status.durable.set(durable);
-        while let Some(held) = self.held_answers.pop_front_if(|held| held.index <= durable) {
+        while let Some(mut held) = self.held_answers.pop_front_if(|held| held.index <= durable) {
+            if let Ok(AppliedRequest { timings, .. }) = &mut held.outcome {
+                timings.add_late_sync(self.context.now());
+            }
             // The caller may have gone away.
             let _ = held.sender.send(held.outcome);
         }

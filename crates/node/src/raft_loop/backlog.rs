@@ -1,4 +1,4 @@
-//! Limits the entries that are in the log, but not applied yet.
+//! Limits the entries that are in the log, but not applied or not synced yet.
 //!
 //! The guarantee: however slowly a member applies entries or writes its files, the entries and
 //! changes that wait take a bounded amount of its memory, and it goes on by itself afterwards.
@@ -7,7 +7,7 @@
 //! |---|---|
 //! | the write buffers of the db file are full | no entry is applied until a commit ends |
 //! | over 5000 committed and synced entries wait | clients get "too many requests", as in etcd |
-//! | unapplied entries take half of the log's memory | new requests wait, also large forwarded ones |
+//! | all such entries take half of the log's memory | new requests wait, also large forwarded ones |
 //! | they take all of it | a follower drops appends |
 //! | its db file is stalled | it takes further ones up to a reserve, since the quorum may need it |
 //!

@@ -4,7 +4,8 @@
 //! and lease renewals. The raft loop only queues records, and the thread `sync` stores them.
 //!
 //! One sync runs at a time, and later appends wait for the next one. A step waits for the log only
-//! to change the members, to install a snapshot, or on a sole voter with fast syncs.
+//! to change the members, to install a snapshot, before it records a founding or another history,
+//! or on a sole voter with fast syncs.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -110,7 +110,7 @@ impl Threads {
 impl Drop for Threads {
     fn drop(&mut self) {
         if !self.handles.is_empty() {
-            // Everything acknowledged is in the log, from which the next start recovers.
+            // Everything acknowledged is in the logs of a quorum, from which a start recovers.
             let _ = self.stop();
         }
     }

@@ -4,7 +4,7 @@
 //! crash the next start replays the entries that were not committed.
 //!
 //! All work is done in short steps, and each step first takes all new requests. So whatever else is
-//! in progress, a sealed buffer is committed by the next step, to the file that it belongs to.
+//! in progress, a requested commit is made by the next step, to the file that it belongs to.
 //!
 //! While another program such as `tar` has the file open, only commits change it, as in etcd: a
 //! copy of the file of an idle member is valid. Vacuum and defragmentation wait, up to an hour.
@@ -127,7 +127,7 @@ impl Committer {
         self.shared.changed.notify_one();
     }
 
-    /// Ends the thread after it has committed the sealed buffer.
+    /// Ends the thread after it has made the requested commit.
     pub(crate) fn stop(&self) {
         self.pending().stop = true;
         // After a panic of the thread, nothing else wakes the callers that wait for a commit.

@@ -38,6 +38,9 @@ fn reads_and_writes_are_answered_until_the_sync_counts_as_stalled() {
         assert_eq!((&cluster.outcomes[&put], cluster.reads[&read]), (&Ok(revision), true));
     }
     run_for(&mut cluster, 300);
+    let read = cluster.member(follower).read();
+    run_for(&mut cluster, 200);
+    assert_eq!(cluster.reads.get(&read), None);
     let put = cluster.put(follower, "k");
     assert_answered_after_sync(&mut cluster, follower, &[put]);
 }

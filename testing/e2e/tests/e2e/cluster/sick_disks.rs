@@ -384,11 +384,8 @@ fn a_stalled_follower_sends_its_clients_away_only_while_others_serve() {
     cluster.move_leader(1).unwrap();
     let mut watch = watch(&cluster, "unused");
     cluster.stall_syncs(0, Files::Log);
-    // The member serves what the others commit until its log counts as stalled.
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };
-    cluster.call_until_ok(1, &put).unwrap();
-    wait_for_metric(&cluster, 0, STALLED, 1);
-    cluster.call_until_ok(1, &put).unwrap();
+    (0..2).for_each(|_| drop(cluster.call_until_ok(1, &put).unwrap()));
     let ended = cluster.runtime().block_on(pintle_e2e::reply_within(TIMEOUT, watch.finish()));
     assert_eq!(ended.unwrap_err().message, "etcdserver: request timed out");
 
