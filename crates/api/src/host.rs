@@ -12,6 +12,7 @@ use crate::budget::Account;
 use crate::connection_info::ListenerKind;
 use crate::http_body::{HttpBody, Request};
 use crate::limits::Keepalive;
+use crate::open_calls::OpenCalls;
 use crate::rpc::{BoxFuture, Caller, Rpc, Table};
 use crate::status::Status;
 
@@ -31,9 +32,9 @@ pub trait Host: Sized + Send + Sync + 'static {
     fn stream_grace(&self) -> BoxFuture<()> {
         Box::pin(std::future::ready(()))
     }
-    /// Completes when such a server no longer waits for its connections.
-    fn connection_grace(&self) -> BoxFuture<()> {
-        Box::pin(std::future::pending())
+    /// Returns the calls for which a stop waits; `None` if it waits for all connections.
+    fn open_calls(&self) -> Option<&Arc<OpenCalls>> {
+        None
     }
     /// Checks a call before its handler runs. Streams have no `request` at this point.
     fn admit(

@@ -19,6 +19,7 @@ use crate::connection_info::ConnectionInfo;
 use crate::grpc::{self, ConnectionStart};
 use crate::host::Host;
 use crate::http_body::{BodyAborted, Request, Upgraded};
+use crate::open_calls::{ConnectionHold, hold_during};
 
 /// Time limit for the first bytes of a connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -84,6 +85,7 @@ async fn serve_http1<IO, H: Host>(
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    let mut hold = host.open_calls().map(ConnectionHold::new);
     let io = SharedStream::new(io);
     let stream = io.clone();
     let upgraded = Upgraded::default();
@@ -119,9 +121,10 @@ where
         Some(done) => done?,
         None => {
             connection.as_mut().graceful_shutdown();
-            connection.await?;
+            hold_during(hold.take(), connection).await?;
         }
     }
+    drop(hold);
     if let Some(session) = upgraded.take() {
         session.await;
     }

@@ -19,6 +19,7 @@ use pintle_node::Node;
 use crate::audit::AuditSlot;
 use crate::auth::Authorizer;
 use crate::load::{LoadRecorder, record_stream};
+use crate::open_calls::OpenCalls;
 use crate::rpc::{Caller, Replies, Requests};
 use crate::status::Status;
 use crate::trace::Tracer;
@@ -34,6 +35,7 @@ pub(crate) struct Pipeline {
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) audit: AuditSlot,
     pub(crate) load: Arc<LoadRecorder>,
+    pub(crate) open_calls: Arc<OpenCalls>,
     /// Set if calls are traced.
     pub(crate) tracer: OnceLock<Arc<Tracer>>,
     /// `None` unless `--metrics=extensive` is set.
@@ -66,6 +68,7 @@ impl Call {
         R: Into<UnaryReply>,
     {
         let pipeline = H::as_ref(&host);
+        let _hold = pipeline.open_calls.hold();
         let _timer = pipeline.durations.as_ref().map(|durations| durations.start(self.row));
         let (mut caller, span) = trace::begin(self, pipeline, caller);
         let user = authenticate(pipeline, &caller).await;

@@ -152,8 +152,8 @@ impl<H: Host> Server<H> {
         Ok(address)
     }
 
-    /// Closes the listeners, ends streams, waits for other calls as long as the host wants to but
-    /// at most for `grace`, and joins the threads.
+    /// Closes the listeners, ends streams, waits up to `grace` for other calls, and joins the
+    /// threads.
     pub fn stop(self, grace: Duration) {
         // It is set only once, as this consumes the server.
         let _ = self.grace.set(grace);
@@ -192,10 +192,16 @@ async fn run_worker<H: Host>(
     let all_tasks = async { while running.join_next().await.is_some() {} };
     // Remaining tasks end with the runtime.
     let grace = grace.get().copied().unwrap_or_default();
+    let connection_grace = async {
+        match host.open_calls() {
+            Some(calls) => calls.connection_grace().await,
+            None => std::future::pending().await,
+        }
+    };
     tokio::select! {
         biased;
         _ = tokio::time::timeout(grace, all_tasks) => {}
-        () = host.connection_grace() => {}
+        () = connection_grace => {}
     }
 }
 

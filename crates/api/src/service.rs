@@ -36,7 +36,6 @@ use crate::pipeline::Pipeline;
 use crate::quotas::Quotas;
 use crate::rpc::Table;
 use crate::status::{Code, Status};
-use crate::stream_grace::StreamGrace;
 use crate::watch_limits::WatchLimits;
 pub use backup::{BackupClaimHandler, BackupHandler, BackupHandlers, BackupListHandler};
 
@@ -59,7 +58,6 @@ pub struct Services {
     serving: Sender<bool>,
     /// Set when the member stops.
     pub(crate) stop: Sender<bool>,
-    stream_grace: StreamGrace,
 }
 
 /// Decodes the request of a unary call, with gRPC's error text.

@@ -42,7 +42,6 @@ use crate::auth::Auth;
 use crate::http_body::{HttpBody, Request};
 use crate::http_response::text_response;
 use crate::load::LoadRecorder;
-use crate::stream_grace::StreamGrace;
 use crate::watch_limits::WatchLimits;
 use metrics::KeysMetrics;
 use watch::EventLines;
@@ -54,7 +53,6 @@ pub(crate) struct V2Api {
     audit: AuditSlot,
     /// Set when the member stops.
     stop: Receiver<bool>,
-    stream_grace: StreamGrace,
     watch_limits: Arc<WatchLimits>,
     load: Arc<LoadRecorder>,
     metrics: KeysMetrics,
@@ -71,7 +69,6 @@ impl V2Api {
         auth: Arc<Auth>,
         audit: AuditSlot,
         stop: Receiver<bool>,
-        stream_grace: StreamGrace,
         watch_limits: Arc<WatchLimits>,
         load: Arc<LoadRecorder>,
         registry: &Registry,
@@ -82,7 +79,6 @@ impl V2Api {
             auth,
             audit,
             stop,
-            stream_grace,
             watch_limits,
             load,
             metrics: KeysMetrics::new(registry),

@@ -215,6 +215,11 @@ impl Connection {
         }
     }
 
+    /// Returns whether frames wait to be written.
+    pub fn has_output(&self) -> bool {
+        !self.output.is_empty()
+    }
+
     /// Returns whether no frames are read until more output has been written.
     pub fn is_output_full(&self) -> bool {
         self.output.len() >= MAX_OUTPUT_BYTES

@@ -237,6 +237,11 @@ impl Connection {
         }
     }
 
+    /// Returns whether the peer can still open streams, also during a graceful shutdown.
+    pub fn accepts_streams(&self) -> bool {
+        matches!(self.phase, Phase::Open | Phase::Draining)
+    }
+
     /// Returns whether the connection is closed. The output may still have bytes to be written.
     pub fn is_closed(&self) -> bool {
         match self.phase {

@@ -152,24 +152,26 @@ impl<'a> Status<'a> {
 
     /// Waits for as long as streams go on after the stop of this member has begun.
     ///
-    /// They go on until the writes in progress are answered, so that no lease ends while the stop
-    /// waits for a slow disk.
-    ///
-    /// A member that has lost contact with the others, or waits for a snapshot, gives them one
-    /// election timeout instead. It may be about to get the events that it has missed, and watchers
-    /// that know no other member would otherwise wait for its restart.
+    /// That is an election timeout if it has lost contact with the others or waits for a snapshot.
+    /// It may be about to get the events that it has missed, and watchers that know no other member
+    /// would otherwise wait for its restart.
     pub async fn stream_grace(self) {
-        const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(5);
         let status = &self.context.member_status;
-        while !status.stopped.is_set() {
-            if status.catches_up.is_set() {
-                return tokio::time::sleep(self.context.limits.election_timeout).await;
-            }
-            if self.context.metrics.proposals_pending.get() == 0 {
-                return;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+        if status.catches_up.is_set() && !status.stopped.is_set() {
+            tokio::time::sleep(self.context.limits.election_timeout).await;
         }
+    }
+
+    /// Returns when this member has lost contact with the others, or waits for a snapshot.
+    pub async fn loss_of_contact(self) {
+        while !self.context.member_status.catches_up.is_set() {
+            self.context.member_status.ticked.notified().await;
+        }
+    }
+
+    /// Returns whether any caller waits for the result of a proposal.
+    pub fn has_pending_proposals(self) -> bool {
+        self.context.metrics.proposals_pending.get() > 0
     }
 
     /// Returns whether a disk operation in progress has taken longer than `--disk-stall-timeout`.

@@ -19,6 +19,7 @@
 mod call_lifecycle;
 mod large_requests;
 pub(super) mod moving;
+mod stopping;
 mod time_slice;
 
 use std::cell::Cell;
@@ -40,16 +41,17 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
 use crate::budget::ConnectionWindow;
 use crate::connection_info::ConnectionInfo;
-use crate::error;
-use crate::grpc::call::{Call, CallState};
+use crate::grpc::call::Call;
 use crate::grpc::calls::{Calls, SlotPoller, WokenSlots};
 use crate::grpc::keepalive::{KeepaliveAction, KeepaliveTimer};
 use crate::grpc::link_window::LinkWindow;
 use crate::grpc::slow_replies::SlowReplyLog;
 use crate::host::Host;
+use crate::open_calls::{ConnectionHold, hold_during};
 use crate::rpc::BoxFuture;
 use crate::status::Code;
 use crate::stream_reply::StreamReply;
+use stopping::StopPhase;
 use time_slice::TimeSlice;
 
 /// Maximum size of a read.
@@ -98,12 +100,18 @@ pub(crate) async fn serve<IO, H: Host>(
 {
     let mut connection = ConnectionLoop::new(host, io, start, stop);
     // The loop limits its own work per poll; tokio's budget would only cause futile polls.
-    let end = tokio::task::unconstrained(poll_fn(|cx| connection.poll(cx))).await;
+    let serving = poll_fn(|cx| {
+        let polled = connection.poll(cx);
+        connection.update_hold(cx);
+        polled
+    });
+    let end = tokio::task::unconstrained(serving).await;
     connection.cancel_all();
     if let ConnectionEnd::Closing = end {
         // Closing a socket with unread input resets the connection, and the client would lose the
         // last output.
-        let _ = timeout(CLOSE_TIMEOUT, close_gracefully(&mut connection.io)).await;
+        let ConnectionLoop { io, hold, .. } = &mut connection;
+        let _ = hold_during(hold.take(), timeout(CLOSE_TIMEOUT, close_gracefully(io))).await;
     }
 }
 
@@ -155,9 +163,10 @@ struct ConnectionLoop<IO, H> {
     /// The deadlines of calls, with their slots.
     deadlines: BTreeSet<(Instant, usize)>,
     timer: Timer,
-    /// Completes at the stop, and then once more when the streams must end.
+    /// Completes at the end of `stop_phase`.
     stop: Option<(BoxFuture<()>, SlotPoller)>,
-    is_stopping: bool,
+    stop_phase: StopPhase,
+    hold: Option<ConnectionHold>,
     /// `None` after the client has been sent to another member.
     next_move: Option<(BoxFuture<()>, SlotPoller)>,
     /// The time to close the connection even if the client does not read.
@@ -202,6 +211,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             slow_replies: host
                 .slow_request_threshold()
                 .map(|limit| SlowReplyLog::new(limit, start.info.peer)),
+            hold: host.open_calls().map(ConnectionHold::new),
             host,
             info: start.info,
             http2: Connection::new(config),
@@ -217,7 +227,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             stop: Some((stop, SlotPoller::new(&woken, STOP_SLOT))),
             next_move: Some((start.next_move, SlotPoller::new(&woken, MOVE_SLOT))),
             woken,
-            is_stopping: false,
+            stop_phase: StopPhase::Serving,
             close_at: None,
             last_decay: now,
             woken_slots: VecDeque::new(),
@@ -375,27 +385,6 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             }
         }
         Ok(WriteProgress::Interrupted)
-    }
-
-    fn check_stop(&mut self) {
-        let Some((stop, poller)) = &mut self.stop else { return };
-        if poller.poll(stop).is_pending() {
-            return;
-        }
-        if !self.is_stopping {
-            self.is_stopping = true;
-            self.http2.drain();
-            *stop = self.host.stream_grace();
-            return self.check_stop();
-        }
-        self.stop = None;
-        // Streams would not end by themselves. Clients reopen them at another member, or here after
-        // a restart.
-        for key in self.calls.keys() {
-            if let Some((Call { state: CallState::Stream { .. }, .. }, _)) = self.calls.get(key) {
-                self.finish_stream(key, Err(error::STOPPED));
-            }
-        }
     }
 
     fn check_timers(&mut self) -> ControlFlow<()> {

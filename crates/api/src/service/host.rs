@@ -21,12 +21,12 @@ use crate::host::Host;
 use crate::http_body::{HttpBody, Request};
 use crate::limits::{Keepalive, Limits};
 use crate::metrics::{ClientMetrics, WatchMetrics};
+use crate::open_calls::OpenCalls;
 use crate::ops::{self, Access, ConsoleHandler, Router};
 use crate::pipeline::{CallDurations, Pipeline};
 use crate::quotas::Quotas;
 use crate::rpc::{BoxFuture, Caller, Kind, Row, Rpc, Table};
 use crate::status::Status;
-use crate::stream_grace::{LAST_REPLIES_TIME, StreamGrace};
 use crate::trace::Tracer;
 use crate::v2::V2Api;
 use crate::watch_limits::WatchLimits;
@@ -48,7 +48,6 @@ impl Services {
         registry: &Registry,
     ) -> Arc<Self> {
         let (auth, audit, stop) = (Arc::new(auth), AuditSlot::default(), Sender::new(false));
-        let stream_grace = StreamGrace::new(node.clone());
         let authorizer = Arc::new(Authorizer::new(node.clone(), Arc::clone(&auth)));
         let (watch_limits, load) = (WatchLimits::new(limits.clients, registry), Arc::default());
         let v2 = V2Api::new(
@@ -56,7 +55,6 @@ impl Services {
             Arc::clone(&auth),
             Arc::clone(&audit),
             stop.subscribe(),
-            stream_grace.clone(),
             Arc::clone(&watch_limits),
             Arc::clone(&load),
             registry,
@@ -67,6 +65,7 @@ impl Services {
             authorizer: Arc::clone(&authorizer),
             audit,
             load,
+            open_calls: OpenCalls::new(node.clone()),
             tracer: OnceLock::new(),
             durations: limits.extensive_metrics.then(|| CallDurations::new(&rows, registry)),
             warning_unary_duration: limits.warning_unary_duration,
@@ -90,7 +89,6 @@ impl Services {
             backup_handlers: OnceLock::new(),
             serving: Sender::new(true),
             stop,
-            stream_grace,
         })
     }
 
@@ -198,15 +196,12 @@ impl Host for Services {
     }
 
     fn stream_grace(&self) -> BoxFuture<()> {
-        Box::pin(self.stream_grace.clone().ended())
+        let node = self.node.clone();
+        Box::pin(async move { node.status().stream_grace().await })
     }
 
-    fn connection_grace(&self) -> BoxFuture<()> {
-        let streams = self.stream_grace();
-        Box::pin(async move {
-            streams.await;
-            tokio::time::sleep(LAST_REPLIES_TIME).await;
-        })
+    fn open_calls(&self) -> Option<&Arc<OpenCalls>> {
+        Some(&self.pipeline.open_calls)
     }
 
     fn admit(

@@ -119,7 +119,11 @@ impl QueuedKey {
     /// Deletes the key and waits for that.
     pub(super) async fn delete(mut self) {
         self.delete_on_drop = false;
-        delete_key(self.client.clone(), self.key.clone(), self.create_revision).await;
+        let delete = || delete_key(self.client.clone(), self.key.clone(), self.create_revision);
+        // An election can lose the first attempt.
+        if !delete().await {
+            delete().await;
+        }
     }
 }
 
@@ -136,16 +140,16 @@ impl Drop for QueuedKey {
     }
 }
 
-/// Deletes a key if it still has this create revision.
-async fn delete_key(client: LocalClient, key: Bytes, create_revision: i64) {
+/// Deletes a key if it still has this create revision. Returns whether the request has succeeded.
+async fn delete_key(client: LocalClient, key: Bytes, create_revision: i64) -> bool {
     let request = TxnRequest {
         compare: vec![txn::has_create_revision(&key, create_revision)],
         success: vec![txn::delete(key)],
         failure: Vec::new(),
     };
-    if let Err(status) = client.txn(&request).await {
-        tracing::warn!(error = status.to_string(), "failed to remove the key of a waiter");
-    }
+    let Err(status) = client.txn(&request).await else { return true };
+    tracing::warn!(error = status.to_string(), "failed to remove the key of a waiter");
+    false
 }
 
 #[cfg(test)]

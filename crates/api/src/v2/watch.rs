@@ -36,12 +36,12 @@ impl WatchBody {
         counted: CountedStream,
         client_gone: Option<BoxFuture<()>>,
     ) -> Self {
-        let (lines, grace, mut stop) =
-            (Arc::clone(&api.event_lines), api.stream_grace.clone(), api.stop.clone());
+        let (lines, node, mut stop) =
+            (Arc::clone(&api.event_lines), api.node.clone(), api.stop.clone());
         let stop = Box::pin(async move {
             // A dropped sender also means that the member has stopped.
             let _ = stop.wait_for(|stop| *stop).await;
-            Box::pin(grace.ended()).await;
+            node.status().stream_grace().await;
         });
         Self { lines, watcher, _counted: counted, unsent: Bytes::new(), client_gone, stop }
     }

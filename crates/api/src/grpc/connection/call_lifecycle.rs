@@ -82,7 +82,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         if is_stream {
             self.http2.widen_window(key);
             self.http2.headers(key, call::head(gzip), false);
-            if self.is_stopping {
+            if self.is_stopping() {
                 self.finish_stream(key, Err(error::STOPPED));
             } else {
                 self.poll_call(key);

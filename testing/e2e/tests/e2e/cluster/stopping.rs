@@ -1,4 +1,4 @@
-//! A member that stops waits for its writes, but not for its clients.
+//! A member that stops waits for the calls that it works on, but not for silent clients.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
