@@ -5,8 +5,9 @@
 //! distant client needs more, so a few busy connections get a large one. A window cannot be taken
 //! back, so a connection keeps its place among those until only a small one is left.
 //!
-//! Idle connections can keep all places for ever. Large requests do not depend on them, because
-//! their bytes have room in the budget, and are added to a small window.
+//! Idle connections can keep all these places for ever, so large requests have places of their own.
+//! With one, the window has just the bytes that admitted requests still lack. It is therefore
+//! used up when they are complete, and only a cancelled request can keep such a place.
 
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ pub(super) struct WindowSizes {
     small_bytes: usize,
     large_bytes: usize,
     large_places: Arc<Semaphore>,
+    request_places: Arc<Semaphore>,
 }
 
 impl WindowSizes {
@@ -34,13 +36,14 @@ impl WindowSizes {
         let large_bytes = (member_bytes / LARGE_DIVISOR).clamp(1, FULL_WINDOW_BYTES);
         (small_bytes < FULL_WINDOW_BYTES).then(|| {
             let places = member_bytes / ALL_LARGE_DIVISOR / large_bytes;
-            Self { small_bytes, large_bytes, large_places: Arc::new(Semaphore::new(places)) }
+            let places = || Arc::new(Semaphore::new(places));
+            Self { small_bytes, large_bytes, large_places: places(), request_places: places() }
         })
     }
 
     /// Returns the window of a new connection.
     pub(super) fn open(&self) -> ConnectionWindow {
-        ConnectionWindow { sizes: self.clone(), large_place: None, is_busy: false }
+        ConnectionWindow { sizes: self.clone(), large_place: None, request_place: None }
     }
 }
 
@@ -48,7 +51,7 @@ impl WindowSizes {
 pub(crate) struct ConnectionWindow {
     sizes: WindowSizes,
     large_place: Option<OwnedSemaphorePermit>,
-    is_busy: bool,
+    request_place: Option<OwnedSemaphorePermit>,
 }
 
 impl ConnectionWindow {
@@ -56,26 +59,41 @@ impl ConnectionWindow {
         self.sizes.small_bytes
     }
 
-    /// Takes or gives up a place for a connection that has just delivered `recent_bytes`, and may
-    /// still send `unused_bytes`.
-    pub(crate) fn adapt(&mut self, recent_bytes: usize, unused_bytes: usize) {
-        let WindowSizes { small_bytes, large_places, .. } = &self.sizes;
-        self.is_busy = recent_bytes >= *small_bytes;
-        if self.is_busy && self.large_place.is_none() {
-            self.large_place = Arc::clone(large_places).try_acquire_owned().ok();
-        } else if !self.is_busy && unused_bytes <= *small_bytes {
-            self.large_place = None;
+    /// Returns the largest size for a connection that has just delivered `recent_bytes`, may still
+    /// send `unused_bytes`, and whose admitted requests lack `awaited_bytes`.
+    pub(crate) fn adapt(
+        &mut self,
+        recent_bytes: usize,
+        unused_bytes: usize,
+        awaited_bytes: usize,
+    ) -> usize {
+        let WindowSizes { small_bytes, large_bytes, ref large_places, ref request_places } =
+            self.sizes;
+        let is_used_up = unused_bytes <= small_bytes;
+        let is_busy = recent_bytes >= small_bytes;
+        let is_large = use_place(&mut self.large_place, large_places, is_busy, is_used_up);
+        let awaits_more = !is_large && awaited_bytes > small_bytes;
+        match use_place(&mut self.request_place, request_places, awaits_more, is_used_up) {
+            true => awaited_bytes.min(large_bytes),
+            false if is_large => large_bytes,
+            false => small_bytes,
         }
     }
+}
 
-    /// Returns the largest window for a connection whose admitted requests lack `awaited_bytes`.
-    pub(crate) fn allowed_bytes(&self, awaited_bytes: usize) -> usize {
-        let WindowSizes { small_bytes, large_bytes, .. } = self.sizes;
-        match self.is_busy && self.large_place.is_some() {
-            true => large_bytes,
-            false => large_bytes.min(small_bytes + awaited_bytes),
-        }
+/// Returns whether a place is wanted and held. An unwanted one is given up with its window.
+fn use_place(
+    place: &mut Option<OwnedSemaphorePermit>,
+    places: &Arc<Semaphore>,
+    is_wanted: bool,
+    is_used_up: bool,
+) -> bool {
+    if is_wanted && place.is_none() {
+        *place = Arc::clone(places).try_acquire_owned().ok();
+    } else if !is_wanted && is_used_up {
+        *place = None;
     }
+    is_wanted && place.is_some()
 }
 
 #[cfg(test)]
@@ -87,8 +105,7 @@ mod tests {
     const LARGE: usize = 2 << 20;
 
     fn adapt(window: &mut ConnectionWindow, recent_bytes: usize, unused_bytes: usize) -> usize {
-        window.adapt(recent_bytes, unused_bytes);
-        window.allowed_bytes(0)
+        window.adapt(recent_bytes, unused_bytes, 0)
     }
 
     #[test]
@@ -102,16 +119,24 @@ mod tests {
         }
         let (mut next, mut last) = (sizes.open(), sizes.open());
         assert_eq!(adapt(&mut next, MIB, 0), SMALL);
-        idle[0].adapt(1000, 200_000);
+        idle[0].adapt(1000, 200_000, 0);
         assert_eq!((adapt(&mut next, MIB, 0), adapt(&mut last, MIB, 0)), (LARGE, SMALL));
         idle.pop();
         assert_eq!(adapt(&mut last, MIB, 0), LARGE);
     }
 
     #[test]
-    fn admitted_requests_need_no_place_for_a_large_window() {
-        let window = WindowSizes::of_limit(128 * MIB).unwrap().open();
-        assert_eq!([MIB, 9 * MIB].map(|bytes| window.allowed_bytes(bytes)), [SMALL + MIB, LARGE]);
+    fn only_cancelled_requests_keep_their_places() {
+        let sizes = WindowSizes::of_limit(128 * MIB).unwrap();
+        let mut windows: Vec<_> = (0..20).map(|_| sizes.open()).collect();
+        for (unused_bytes, widened) in [(SMALL, 20), (MIB, 8)] {
+            let sizes = windows.iter_mut().map(|window| {
+                let size = window.adapt(0, 0, MIB);
+                assert_eq!(window.adapt(0, unused_bytes, 0), SMALL);
+                size
+            });
+            assert_eq!(sizes.filter(|size| *size == MIB).count(), widened);
+        }
     }
 
     #[test]

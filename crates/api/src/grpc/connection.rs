@@ -347,6 +347,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
                 Event::Data { stream, data, end } => self.feed(stream, data, end),
                 Event::Reset { stream, .. } => self.reset(stream),
                 Event::Ping => self.ping_received(),
+                Event::Pong(large_requests::ROUND_TRIP_PING) => {
+                    self.link.end_second_round_trip(Instant::now())
+                }
                 Event::Pong(_) => {}
             }
             self.time_slice.count_work();

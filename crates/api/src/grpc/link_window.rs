@@ -26,6 +26,7 @@ const MAX_PERIOD: Duration = Duration::from_secs(5);
 pub(super) struct LinkWindow {
     bytes: usize,
     opened: Instant,
+    pinged: Option<Instant>,
     period: Duration,
     period_start: Instant,
     period_bytes: usize,
@@ -37,6 +38,7 @@ impl LinkWindow {
         Self {
             bytes: FIRST_BYTES,
             opened: now,
+            pinged: None,
             period: MIN_PERIOD,
             period_start: now,
             period_bytes: 0,
@@ -48,6 +50,23 @@ impl LinkWindow {
     pub(super) fn extend_round_trip(&mut self, now: Instant) {
         let round_trip = now.duration_since(self.opened);
         self.period = (round_trip * PERIOD_ROUND_TRIPS).clamp(MIN_PERIOD, MAX_PERIOD);
+    }
+
+    /// Returns whether to send a ping now. The first round trip may have been long by chance, so it
+    /// is checked once, as soon as the size of the window begins to matter.
+    pub(super) fn begin_second_round_trip(&mut self, now: Instant) -> bool {
+        let matters = self.period > MIN_PERIOD && self.period_bytes >= FIRST_BYTES / 4;
+        let is_due = matters && self.pinged.is_none();
+        if is_due {
+            self.pinged = Some(now);
+        }
+        is_due
+    }
+
+    pub(super) fn end_second_round_trip(&mut self, now: Instant) {
+        let Some(pinged) = self.pinged else { return };
+        self.period =
+            (now.duration_since(pinged) * PERIOD_ROUND_TRIPS).clamp(MIN_PERIOD, self.period);
     }
 
     pub(super) fn count_input(&mut self, now: Instant, bytes: usize) {
@@ -99,6 +118,21 @@ mod tests {
     fn a_slow_link_gets_at_most_the_bytes_of_three_round_trips() {
         assert_eq!(window_for(2000, 10), FIRST_BYTES);
         assert_eq!(window_for(2000, 100), 600_000);
+    }
+
+    #[test]
+    fn a_second_round_trip_corrects_a_late_first_one() {
+        let start = Instant::now();
+        let (mut window, at) = (LinkWindow::new(start), |ms| start + Duration::from_millis(ms));
+        window.extend_round_trip(at(500));
+        assert!(!window.begin_second_round_trip(at(500)));
+        window.count_input(at(600), 100_000);
+        assert!(
+            window.begin_second_round_trip(at(600)) && !window.begin_second_round_trip(at(601))
+        );
+        window.end_second_round_trip(at(610));
+        (610..5000).for_each(|ms| window.count_input(at(ms), 2000));
+        assert_eq!(window.bytes(), FIRST_BYTES);
     }
 
     #[test]

@@ -25,6 +25,8 @@ use crate::host::Host;
 
 /// The time after its last large request for which a connection stays eager.
 const EAGER_TIME: Duration = Duration::from_secs(2);
+/// The payload of the ping that measures the round trip.
+pub(super) const ROUND_TRIP_PING: [u8; 8] = *b"how far?";
 
 /// Returns the settings of a connection with the windows that its budget allows.
 pub(super) fn windows(
@@ -48,12 +50,16 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             self.link.extend_round_trip(now);
         }
         self.link.count_input(now, bytes);
+        if self.link.begin_second_round_trip(now) {
+            self.http2.ping(ROUND_TRIP_PING);
+        }
         let mut window_bytes = self.link.bytes();
         if let (Some(window), Some(account)) = (&mut self.window, &self.info.account) {
-            window.adapt(self.link.recent_bytes(), self.http2.unused_window_bytes());
-            // The calls have not counted this input yet.
+            // This input is not processed yet.
+            let unused_bytes = self.http2.unused_window_bytes().saturating_sub(bytes);
             let awaited_bytes = account.awaited_bytes().saturating_sub(bytes);
-            window_bytes = window_bytes.min(window.allowed_bytes(awaited_bytes));
+            let allowed_bytes = window.adapt(self.link.recent_bytes(), unused_bytes, awaited_bytes);
+            window_bytes = window_bytes.min(allowed_bytes);
         }
         self.http2.set_connection_window(window_bytes as u32);
     }
