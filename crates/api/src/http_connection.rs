@@ -19,7 +19,7 @@ use crate::connection_info::ConnectionInfo;
 use crate::grpc::{self, ConnectionStart};
 use crate::host::Host;
 use crate::http_body::{BodyAborted, Request, Upgraded};
-use crate::open_calls::{ConnectionHold, hold_during};
+use crate::open_calls::ConnectionHold;
 
 /// Time limit for the first bytes of a connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -59,7 +59,9 @@ pub(crate) async fn serve<IO, H: Host>(
     } else {
         let first_bytes = first_bytes.freeze();
         // Connection errors are caused by clients and would fill the log.
-        let _ = serve_http1(host, PrefixedStream { first_bytes, io }, info, stop).await;
+        let _ =
+            serve_http1(host, PrefixedStream { first_bytes, io, transferred_bytes: 0 }, info, stop)
+                .await;
     }
 }
 
@@ -85,9 +87,10 @@ async fn serve_http1<IO, H: Host>(
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let mut hold = host.open_calls().map(ConnectionHold::new);
+    let mut hold = ConnectionHold::new(host.open_calls());
     let io = SharedStream::new(io);
-    let stream = io.clone();
+    let (stream, counted) = (io.clone(), io.clone());
+    let transferred_bytes = || counted.inner().transferred_bytes;
     let upgraded = Upgraded::default();
     let upgrade_slot = upgraded.clone();
     let handler = service_fn(move |request: http::Request<hyper::body::Incoming>| {
@@ -121,12 +124,15 @@ where
         Some(done) => done?,
         None => {
             connection.as_mut().graceful_shutdown();
-            hold_during(hold.take(), connection).await?;
+            hold.keep_during(connection, transferred_bytes).await?;
         }
     }
-    drop(hold);
-    if let Some(session) = upgraded.take() {
-        session.await;
+    if let Some(mut session) = upgraded.take() {
+        tokio::select! {
+            () = &mut session => return Ok(()),
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
+        hold.keep_during(session, transferred_bytes).await;
     }
     Ok(())
 }
@@ -135,6 +141,17 @@ where
 struct PrefixedStream<IO> {
     first_bytes: Bytes,
     io: IO,
+    /// The bytes that were read and written after those.
+    transferred_bytes: u64,
+}
+
+impl<IO> PrefixedStream<IO> {
+    fn count_written(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.transferred_bytes += bytes as u64;
+        }
+        written
+    }
 }
 
 impl<IO: AsyncRead + Unpin> AsyncRead for PrefixedStream<IO> {
@@ -144,7 +161,10 @@ impl<IO: AsyncRead + Unpin> AsyncRead for PrefixedStream<IO> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.first_bytes.is_empty() {
-            return Pin::new(&mut self.io).poll_read(cx, buf);
+            let before = buf.filled().len();
+            let polled = Pin::new(&mut self.io).poll_read(cx, buf);
+            self.transferred_bytes += (buf.filled().len() - before) as u64;
+            return polled;
         }
         let count = self.first_bytes.len().min(buf.remaining());
         buf.put_slice(&self.first_bytes[..count]);
@@ -159,7 +179,8 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for PrefixedStream<IO> {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, buf)
+        let written = Pin::new(&mut self.io).poll_write(cx, buf);
+        self.count_written(written)
     }
 
     fn poll_write_vectored(
@@ -167,7 +188,8 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for PrefixedStream<IO> {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, bufs)
+        let written = Pin::new(&mut self.io).poll_write_vectored(cx, bufs);
+        self.count_written(written)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -1,19 +1,19 @@
 //! The calls for which a stopping member waits.
 //!
 //! Guarantee: a stop waits only for calls that the member works on, or whose request or reply is
-//! moving. Leases are renewed until then. A silent client delays a stop by less than a second, which
-//! is the time after which a gRPC library first connects again.
+//! moving. While it waits, open gRPC streams can renew leases. A silent client delays a stop by
+//! less than a second, which is the time after which a gRPC library first connects again.
 
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::Context;
 use std::time::Duration;
 
 use pintle_node::Node;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Sleep, sleep};
 
-/// The time without any event after which a stop no longer waits for a connection.
+/// The time without any input or output after which a stop no longer waits for a connection.
 const SILENCE: Duration = Duration::from_millis(500);
 /// The time in which the last streams end, and the connections close.
 const CLOSE_TIME: Duration = Duration::from_millis(200);
@@ -69,40 +69,67 @@ impl OpenCalls {
 
 /// The hold of one connection, which it has from its start.
 pub(crate) struct ConnectionHold {
-    calls: Arc<OpenCalls>,
+    /// Leads to no hold if the host waits for all connections anyway.
+    holds: Weak<()>,
     hold: Option<Hold>,
-    silence: Option<Pin<Box<Sleep>>>,
+    /// The count of transferred bytes when it last changed, and the end of the silence since then.
+    silence: Option<(u64, Pin<Box<Sleep>>)>,
 }
 
 impl ConnectionHold {
-    pub(crate) fn new(calls: &Arc<OpenCalls>) -> Self {
-        Self { calls: Arc::clone(calls), hold: Some(calls.hold()), silence: None }
+    pub(crate) fn new(calls: Option<&Arc<OpenCalls>>) -> Self {
+        Self::with(calls.map(|calls| calls.hold()))
     }
 
-    /// Keeps the hold if the connection has calls and is not silent. During a stop, call it whenever
-    /// the task of the connection is woken.
-    pub(crate) fn update(&mut self, cx: &mut Context<'_>, has_calls: bool) {
-        let is_silent = self.silence.as_ref().is_some_and(|silence| silence.is_elapsed());
-        if is_silent || !has_calls {
-            (self.hold, self.silence) = (None, None);
-            return;
-        }
-        self.hold.get_or_insert_with(|| self.calls.hold());
-        let silence = self.silence.get_or_insert_with(|| Box::pin(sleep(SILENCE)));
-        silence.as_mut().reset(Instant::now() + SILENCE);
-        let _ = silence.as_mut().poll(cx);
+    fn with(hold: Option<Hold>) -> Self {
+        Self { holds: hold.as_ref().map(Arc::downgrade).unwrap_or_default(), hold, silence: None }
+    }
+
+    /// Keeps the hold while the connection has calls, and its count of transferred bytes rises.
+    /// During a stop, call it after each poll of the connection.
+    pub(crate) fn update(&mut self, cx: &mut Context<'_>, has_calls: bool, transferred_bytes: u64) {
+        self.silence.take_if(|(bytes, _)| *bytes != transferred_bytes);
+        let (_, end) =
+            self.silence.get_or_insert_with(|| (transferred_bytes, Box::pin(sleep(SILENCE))));
+        let is_silent = end.as_mut().poll(cx).is_ready();
+        self.hold = if has_calls && !is_silent { self.holds.upgrade() } else { None };
+    }
+
+    /// Runs the last work of a connection, which delays a stop while bytes are transferred.
+    pub(crate) async fn keep_during<F: Future + Unpin>(
+        &mut self,
+        mut work: F,
+        transferred_bytes: impl Fn() -> u64,
+    ) -> F::Output {
+        let held = std::future::poll_fn(|cx| {
+            let polled = Pin::new(&mut work).poll(cx);
+            self.update(cx, true, transferred_bytes());
+            polled
+        });
+        held.await
     }
 }
 
-/// Runs the last work of a connection, which delays a stop unless it is silent.
-pub(crate) async fn hold_during<F: Future>(mut hold: Option<ConnectionHold>, work: F) -> F::Output {
-    // Boxed, so that open connections do not have its memory twice.
-    let mut work = Box::pin(work);
-    let held = std::future::poll_fn(|cx| {
-        if let Some(hold) = &mut hold {
-            hold.update(cx, true);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_delays_a_stop_only_while_its_calls_move() {
+        let holds = Hold::default();
+        let mut hold = ConnectionHold::with(Some(Arc::clone(&holds)));
+        for (pause_ms, has_calls, bytes, is_held) in [
+            (0, true, 1, true),
+            (400, true, 2, true),
+            (400, true, 2, true),
+            (200, true, 2, false),
+            (100, true, 2, false),
+            (100, true, 3, true),
+            (100, false, 4, false),
+        ] {
+            sleep(Duration::from_millis(pause_ms)).await;
+            hold.update(&mut Context::from_waker(std::task::Waker::noop()), has_calls, bytes);
+            assert_eq!(Arc::strong_count(&holds) > 1, is_held, "{pause_ms} ms, {bytes} bytes");
         }
-        work.as_mut().poll(cx)
-    });
-    held.await
+    }
 }

@@ -47,7 +47,7 @@ use crate::grpc::keepalive::{KeepaliveAction, KeepaliveTimer};
 use crate::grpc::link_window::LinkWindow;
 use crate::grpc::slow_replies::SlowReplyLog;
 use crate::host::Host;
-use crate::open_calls::{ConnectionHold, hold_during};
+use crate::open_calls::ConnectionHold;
 use crate::rpc::BoxFuture;
 use crate::status::Code;
 use crate::stream_reply::StreamReply;
@@ -110,8 +110,9 @@ pub(crate) async fn serve<IO, H: Host>(
     if let ConnectionEnd::Closing = end {
         // Closing a socket with unread input resets the connection, and the client would lose the
         // last output.
-        let ConnectionLoop { io, hold, .. } = &mut connection;
-        let _ = hold_during(hold.take(), timeout(CLOSE_TIMEOUT, close_gracefully(io))).await;
+        let closing = pin!(timeout(CLOSE_TIMEOUT, close_gracefully(&mut connection.io)));
+        let bytes = connection.transferred_bytes;
+        let _ = connection.hold.keep_during(closing, || bytes).await;
     }
 }
 
@@ -166,7 +167,8 @@ struct ConnectionLoop<IO, H> {
     /// Completes at the end of `stop_phase`.
     stop: Option<(BoxFuture<()>, SlotPoller)>,
     stop_phase: StopPhase,
-    hold: Option<ConnectionHold>,
+    hold: ConnectionHold,
+    transferred_bytes: u64,
     /// `None` after the client has been sent to another member.
     next_move: Option<(BoxFuture<()>, SlotPoller)>,
     /// The time to close the connection even if the client does not read.
@@ -211,7 +213,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             slow_replies: host
                 .slow_request_threshold()
                 .map(|limit| SlowReplyLog::new(limit, start.info.peer)),
-            hold: host.open_calls().map(ConnectionHold::new),
+            hold: ConnectionHold::new(host.open_calls()),
+            transferred_bytes: 0,
             host,
             info: start.info,
             http2: Connection::new(config),
@@ -380,6 +383,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             }
             output.advance(written);
             total += written;
+            self.transferred_bytes += written as u64;
             if let Some(slow_replies) = &mut self.slow_replies {
                 slow_replies.written(written, &mut self.http2);
             }
@@ -439,6 +443,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
 
     fn data_received(&mut self, now: Instant, bytes: usize) {
         self.keepalive.data_received(now);
+        self.transferred_bytes += bytes as u64;
         self.count_input(now, bytes);
         if now.duration_since(self.last_decay) >= DECAY_INTERVAL {
             self.last_decay = now;

@@ -59,9 +59,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let has_calls = self.http2.accepts_streams()
             || self.http2.has_output()
             || self.http2.open_streams() > self.streams(|_| true).len();
-        if let Some(hold) = &mut self.hold {
-            hold.update(cx, has_calls);
-        }
+        self.hold.update(cx, has_calls, self.transferred_bytes);
     }
 
     fn end_streams(&mut self, is_method: fn(&str) -> bool) {

@@ -82,7 +82,9 @@ fn leases_are_renewed_while_a_stop_waits_for_a_write() {
     wait_for_metric(&cluster, 0, "pintle_disk_stalled", 1);
     cluster.member(0).stop_without_waiting().unwrap();
     pintle_e2e::wait_until(TIMEOUT, || TcpStream::connect(address).err()).unwrap();
-    assert_eq!([renew(), renew()], [600; 2]);
+    // This is longer than a stop waits for a silent client.
+    pintle_e2e::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(renew(), 600);
     cluster.heal_syncs(0);
     runtime.block_on(write).unwrap().unwrap();
     cluster.wait_for_exit(0).unwrap();
