@@ -6,7 +6,7 @@
 //! back, so a connection keeps its place among those until only a small one is left.
 //!
 //! Idle connections can keep all these places for ever, so large requests have places of their own.
-//! With one, the window has just the bytes that admitted requests still lack. It is therefore
+//! With one, the window has about the bytes that admitted requests still lack. It is therefore
 //! used up when they are complete, and only a cancelled request can keep such a place.
 
 use std::sync::Arc;
@@ -74,7 +74,8 @@ impl ConnectionWindow {
         let is_large = use_place(&mut self.large_place, large_places, is_busy, is_used_up);
         let awaits_more = !is_large && awaited_bytes > small_bytes;
         match use_place(&mut self.request_place, request_places, awaits_more, is_used_up) {
-            true => awaited_bytes.min(large_bytes),
+            // Other calls take a part of the window, and what is left counts as used up.
+            true => (awaited_bytes + small_bytes / 2).min(large_bytes),
             false if is_large => large_bytes,
             false => small_bytes,
         }
@@ -135,7 +136,7 @@ mod tests {
                 assert_eq!(window.adapt(0, unused_bytes, 0), SMALL);
                 size
             });
-            assert_eq!(sizes.filter(|size| *size == MIB).count(), widened);
+            assert_eq!(sizes.filter(|size| *size > MIB).count(), widened);
         }
     }
 

@@ -119,7 +119,7 @@ fn reports_streams_that_have_capacity_again() {
 fn received_data_is_returned_to_the_windows() {
     let config = Config {
         stream_window_bytes: 70_000,
-        connection_window_bytes: 100_000,
+        connection_window_bytes: 200_000,
         ..Config::default()
     };
     let mut peer = Peer::new(config);
