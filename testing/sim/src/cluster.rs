@@ -560,6 +560,7 @@ impl Cluster {
         if self.is_checked(host) {
             self.check_v2_keys(host)?;
         }
+        self.check_learner_is_not_ahead(host)?;
         self.record_leader(host);
         self.record_expired_leases()?;
         self.send(host)?;

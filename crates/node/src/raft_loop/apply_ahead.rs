@@ -10,8 +10,8 @@
 //! - The commit of a sealed buffer, and with it all snapshots and images (`db_commits`).
 //! - The removal of entries from memory, and their end as a backlog.
 //! - The applied index in the member's status and metrics.
-//! - The answers to requests that are not about keys or leases. Health checks, `diagnose` and a
-//!   learner before its promotion use such requests to find out whether the disk works.
+//! - The answers to requests other than for keys, leases and logins. Health checks, `diagnose` and
+//!   a learner before its promotion use such requests to find out whether the disk works.
 
 use std::collections::VecDeque;
 
@@ -63,7 +63,10 @@ impl RaftLoop {
 
     /// Tells raft how many more bytes may be applied before they are synced.
     pub(super) fn limit_apply_ahead(&mut self) {
-        let limit = if self.is_sync_stalled() { 0 } else { self.options.log_memory.ahead_bytes };
+        // After a crash, a voter catches up before it serves. A serving learner may have only its
+        // disk then, and its reads must not go back in time.
+        let must_wait = self.is_sync_stalled() || self.context.is_serving_learner();
+        let limit = if must_wait { 0 } else { self.options.log_memory.ahead_bytes };
         let raft = &mut self.parts.raft;
         let stable = raft.stable_index().unwrap_or(LogIndex::ZERO);
         let [unsynced_bytes, waiting_bytes] =

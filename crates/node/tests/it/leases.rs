@@ -130,6 +130,11 @@ fn renewals_are_answered_at_once_and_write_no_entries() {
 #[test]
 fn a_leader_with_a_slow_disk_renews_a_lease_until_its_revoke_is_committed() {
     let mut cluster = cluster_with_lease(3, "3.7.0", 60);
+    for member in &mut cluster.members {
+        // Each sync counts as stalled, so that the revoke is not applied ahead of it.
+        member.options.protections.disk_stall_timeout = Some(Duration::ZERO);
+    }
+    restart_with_gate(&mut cluster, &[0, 1, 2], false);
     advance(&mut cluster, Duration::from_secs(1));
     let leader = cluster.leader().expect("there is a leader");
     let lease_revoke = Some(LeaseRevokeRequest { id: LEASE.0 });

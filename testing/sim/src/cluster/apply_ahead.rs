@@ -11,7 +11,7 @@ use super::Cluster;
 use super::cases::Case;
 use super::event_queue::{Event, HostIndex};
 use super::plan::ClusterBug;
-use crate::violation::CheckResult;
+use crate::violation::{CheckResult, Checker, ensure};
 
 impl Cluster {
     pub(super) fn next_fault_while_ahead(&mut self) -> CheckResult {
@@ -43,6 +43,16 @@ impl Cluster {
 
     pub(super) fn is_ahead_of_log(&self, host: HostIndex) -> bool {
         self.hosts[host].member.as_ref().is_some_and(Stepped::is_ahead_of_log)
+    }
+
+    /// Checks that a serving learner shows nothing that it could lose in a crash.
+    pub(super) fn check_learner_is_not_ahead(&self, host: HostIndex) -> CheckResult {
+        let machine = &self.hosts[host];
+        let is_learner = machine.member.as_ref().is_some_and(|member| member.raft().is_learner);
+        let serves = is_learner && machine.options.learner_serves_clients;
+        ensure(!serves || !self.is_ahead_of_log(host), Checker::State, || {
+            format!("the learner {:x} has applied entries that it has not synced", machine.id)
+        })
     }
 
     fn slow_down_only(&mut self, slow_host: HostIndex) {
