@@ -1,6 +1,6 @@
 //! Measures an ordinary day of three members, for the clients of one whose syncs take 200 ms.
 //!
-//! `PINTLE_BIN=target/release/pintle cargo run --release -p pintle-e2e --example slow_disk`
+//! `PINTLE_BIN=$PWD/target/release/pintle cargo run --release -p pintle-e2e --example slow_disk`
 //!
 //! It is no command of `bench`, because it needs this crate's mixed clusters and faults of syncs.
 

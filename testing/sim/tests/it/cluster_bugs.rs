@@ -260,7 +260,7 @@ fn detects_an_outdated_machine_that_harms_healthy_members() {
 
 #[test]
 fn detects_a_learner_that_takes_a_vote_after_a_restart() {
-    breaks_rule(ClusterBug::ForgottenRole, None, 69, "changes its role");
+    breaks_rule(ClusterBug::ForgottenRole, None, 100, "changes its role");
 }
 
 #[test]

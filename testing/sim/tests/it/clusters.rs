@@ -62,7 +62,7 @@ fn a_cluster_restores_its_backups_although_an_object_is_lost() {
 
 #[test]
 fn a_cluster_restores_its_backups_after_a_prune() {
-    reach_case(33, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.pruned));
+    reach_case(45, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.pruned));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn nothing_is_lost_if_the_power_fails_while_applies_are_ahead() {
 #[test]
 fn renewals_do_not_wait_for_the_disk_of_the_leader() {
     let scenario = Scenario::LeaderFaults;
-    for seed in [135, 172] {
+    for seed in [137, 172] {
         reach_cluster_case(seed, Case::RenewalDuringSync, |it| ClusterPlan {
             scenario,
             ..plan(it)
@@ -186,7 +186,7 @@ fn late_member_changes_do_not_prevent_recovery() {
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(129, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
+    reach_cluster_case(157, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are
