@@ -253,8 +253,9 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
     }
 
     /// Allows [`Ready::apply`] to return committed entries of this total size from now on, although
-    /// their append is not done. They end before a conf change, and with the term of the last stable
-    /// entry. The driver must not store their effects before [`RawNode::stable_index`] reaches them.
+    /// their append is not done. They end before a conf change, and with the term of the last
+    /// stable entry. The driver must not store their effects before [`RawNode::stable_index`]
+    /// reaches them.
     pub fn allow_apply_ahead(&mut self, bytes: u64) {
         self.raft.log.apply_ahead_bytes = bytes;
     }

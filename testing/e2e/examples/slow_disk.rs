@@ -23,6 +23,7 @@ const UPDATES: u32 = 10 * UPDATES_PER_SECOND;
 const UPDATES_PER_READ: u32 = 3;
 const SLOW_SYNC: Duration = Duration::from_millis(200);
 
+#[expect(clippy::print_stdout, reason = "the table is the result of this program")]
 fn main() -> anyhow::Result<()> {
     let (pintle, etcd) = Server::pintle_and_etcd();
     println!("Milliseconds as p50 / p99 / maximum.\n");
