@@ -242,8 +242,14 @@ impl Cluster {
 
     /// Lets the last uploads end, and restores random points.
     pub(super) fn check_backups(&mut self) -> CheckResult {
-        if let Some(Backups { faults, .. }) = &self.backups {
-            self.run_until(self.now().max(faults.stalled_until) + Duration::from_secs(10))?;
+        let begun = self.now();
+        // An uploader can begin to hang during this wait.
+        while let Some(Backups { faults, .. }) = &self.backups {
+            let stalled_until = faults.stalled_until;
+            self.run_until(begun.max(stalled_until) + Duration::from_secs(10))?;
+            if self.backups.as_ref().is_some_and(|it| it.faults.stalled_until == stalled_until) {
+                break;
+            }
         }
         let Some(mut backups) = self.backups.take() else { return Ok(()) };
         backups.check(self)?;
