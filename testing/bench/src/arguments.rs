@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use lexopt::prelude::{Long, Short, Value, ValueExt};
 
+use crate::baseline;
 use crate::large::{LargeOptions, Part};
 use crate::limits::LimitsOptions;
 use crate::options::{
@@ -119,7 +120,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "console" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Console)),
         "learners" => (&LEARNERS_OPTIONS, |arguments| steady(arguments).map(Command::Learners)),
         "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
-        "day" => (&["tls", "seconds", "rounds", "dir"], day),
+        "day" => (&["baseline", "tls", "seconds", "rounds", "dir"], day),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),
         "limits" => (&["members", "limits", "cores", "dir"], limits),
@@ -129,7 +130,8 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
     })
 }
 
-const COMPARE_OPTIONS: [&str; 11] = [
+const COMPARE_OPTIONS: [&str; 12] = [
+    "baseline",
     "keys",
     "members",
     "tls",
@@ -183,6 +185,10 @@ impl Arguments {
         match name {
             "pintle" => self.servers.push((Some("pintle".to_owned()), value.into())),
             "etcd" => self.servers.push((None, value.into())),
+            "baseline" => {
+                let runs = baseline::NAMES.map(|name| (Some(name.to_owned()), value.into()));
+                self.servers.extend(runs);
+            }
             "dir" => self.dir = Some(value.into()),
             "log" => self.log = Some(value.into()),
             "members" => self.members = Some(number(value, 1..=MAX_PROCESSES)?),

@@ -28,18 +28,20 @@ pub(crate) fn compare(options: &CompareOptions) -> anyhow::Result<String> {
         results.push((target, run_rounds(options, &servers, target)?));
     }
     let names: Vec<_> = servers.iter().map(|(name, _)| name.as_str()).collect();
-    let baseline = servers.iter().position(|(name, _)| name != "pintle").unwrap_or(0);
+    let baseline = servers.iter().position(|(name, _)| !name.starts_with("pintle")).unwrap_or(0);
     let distance = match options.features.delay {
         delay if delay.is_zero() => String::new(),
         delay => format!("Members are {delay:?} apart (round trip). "),
     };
+    let spread = |reports| table::render_spread(&names, &options.workloads, reports);
     if options.summary {
-        return Ok(
-            distance + &table::render_summary(&names, baseline, &options.workloads, &results)
-        );
+        let summary = table::render_summary(&names, baseline, &options.workloads, &results);
+        let spreads: String = results.iter().map(|(_, reports)| spread(reports)).collect();
+        return Ok(distance + &summary + &spreads);
     }
     let tables = results.iter().map(|(target, reports)| {
         let table = table::render(&names, baseline, options.members, &options.workloads, reports);
+        let table = table + &spread(reports);
         match target {
             Target::All => format!("{distance}{table}"),
             _ => format!("{distance}The {} gets the load. {table}", target.name()),

@@ -21,8 +21,9 @@ use pintle_proto::rpc;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{interval, sleep};
 
+use crate::baseline;
 use crate::calls::block_on;
-use crate::compare::name_servers;
+use crate::compare::alternate;
 use crate::figures::{self, Figure, Results};
 use crate::fill::fill;
 use crate::grpc::{Body, Connection, frame};
@@ -49,28 +50,43 @@ struct Sample {
     system_calls: Option<u64>,
     p50: Duration,
     p99: Duration,
-    resident_bytes: u64,
+    /// The memory at the end of the load.
+    memory: Usage,
 }
 
 /// Returns the table of the medians of all rounds, in which the servers take turns.
 pub(crate) fn day(options: &DayOptions) -> anyhow::Result<String> {
-    let servers = name_servers(&options.servers)?;
-    let mut samples = vec![Vec::new(); servers.len()];
-    for round in 0..options.rounds {
-        for ((_, program), samples) in servers.iter().zip(&mut samples) {
-            samples.push(run_server(options, program, round)?);
-        }
-    }
-    let columns = servers.iter().zip(&samples).map(|((name, _), rounds)| summarize(name, rounds));
-    let mut columns: Vec<_> = columns.collect();
+    let run = |_: &str, program: &Path, number| run_server(options, program, number);
+    let servers = alternate(&options.servers, options.rounds, run)?;
+    let mut columns: Vec<_> =
+        servers.iter().map(|(name, rounds)| summarize(name, rounds)).collect();
     let floor = LOADS.iter().map(|(_, rate)| block_on(run_floor(options, *rate)));
     columns.push(summarize("floor", &[floor.collect::<anyhow::Result<_>>()?]));
     Ok(format!(
         "Totals of {MEMBERS} members, per second; median of {} rounds. The floor only appends and \
-         syncs.\nBytes are those of the whole block device. System calls need perf.\n\n{}",
+         syncs.\nBytes are those of the whole block device. System calls need perf.\n\n{}{}",
         options.rounds,
-        figures::render(&columns)
+        figures::render(&columns),
+        render_spread(&servers)
     ))
+}
+
+/// Returns the comparison with `--baseline`, if there is one.
+fn render_spread(servers: &[(String, Vec<Vec<Sample>>)]) -> String {
+    let mut rows = Vec::new();
+    for (at, (part, _)) in LOADS.into_iter().enumerate() {
+        let mut add = |figure, read: fn(Sample) -> f64| {
+            let read_all = |rounds: &[Vec<Sample>]| rounds.iter().map(|it| read(it[at])).collect();
+            let values = servers.iter().map(|(_, rounds)| read_all(rounds)).collect();
+            rows.push(baseline::Row { part, figure, values });
+        };
+        add("CPU", |sample| sample.per_second.cpu.as_secs_f64());
+        add("p50", |sample| sample.p50.as_secs_f64());
+        add("p99", |sample| sample.p99.as_secs_f64());
+        add("RSS", |sample| sample.memory.resident_bytes as f64);
+    }
+    let names: Vec<_> = servers.iter().map(|(name, _)| name.as_str()).collect();
+    baseline::render(&names, &rows)
 }
 
 fn summarize(name: &str, rounds: &[Vec<Sample>]) -> Results {
@@ -88,15 +104,16 @@ fn summarize(name: &str, rounds: &[Vec<Sample>]) -> Results {
             Figure::count("written kB", median(counters().map(|sum| sum.written_bytes)) / 1000),
             Figure::millis("p50 ms", median(samples().map(|sample| sample.p50))),
             Figure::millis("p99 ms", median(samples().map(|sample| sample.p99))),
+            Figure::megabytes("RSS MB", median(samples().map(|it| it.memory.resident_bytes))),
         ];
-        results.add(part, figures, median(samples().map(|sample| sample.resident_bytes)));
+        results.add(part, figures, median(samples().map(|sample| sample.memory.peak_bytes)));
     }
     results
 }
 
-fn run_server(options: &DayOptions, program: &Path, round: usize) -> anyhow::Result<Vec<Sample>> {
+fn run_server(options: &DayOptions, program: &Path, number: usize) -> anyhow::Result<Vec<Sample>> {
     let features = ServerFeatures { tls: options.tls, ..ServerFeatures::default() };
-    let server = Server::start(program, &options.dir, round, MEMBERS, features)?;
+    let server = Server::start(program, &options.dir, number, MEMBERS, features)?;
     let (endpoints, pids) = (server.endpoints()?, server.pids()?);
     block_on(async {
         let mut members = Vec::new();
@@ -120,13 +137,8 @@ fn run_server(options: &DayOptions, program: &Path, round: usize) -> anyhow::Res
             let before = Counters::read(&pids, &options.dir)?;
             let latencies = update_for(options.time, rate, &members, &mut objects).await?;
             let per_second = Counters::read(&pids, &options.dir)?.rate_since(before, options.time);
-            let resident_bytes = Usage::total_of(&pids)?.unwrap_or_default().peak_bytes;
-            samples.push(Sample {
-                per_second,
-                system_calls,
-                resident_bytes,
-                ..Sample::of(latencies)
-            });
+            let memory = Usage::total_of(&pids)?.unwrap_or_default();
+            samples.push(Sample { per_second, system_calls, memory, ..Sample::of(latencies) });
         }
         ensure!(!watch.is_finished(), "the watch has ended: {:?}", watch.await);
         Ok(samples)

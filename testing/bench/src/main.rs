@@ -40,11 +40,12 @@
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
 //! `steady`, `scale`, `returning`, `calls`, `figures`, `large`, `learners`, `runaway`, `backups`,
-//! `console`, `limits`, `day`.
+//! `console`, `limits`, `day`, `baseline`.
 
 mod arguments;
 mod auth;
 mod backups;
+mod baseline;
 mod bounded;
 mod calls;
 mod catch_up;

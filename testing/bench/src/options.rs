@@ -29,7 +29,9 @@ bench run [options]          run a load on a running server, print one JSON line
 
 bench compare [options]      run loads on servers alternately and print a table
   --pintle PATH              a server that is called pintle in the table
-  --etcd PATH                a server; the first one is the baseline
+  --etcd PATH                a server; ratios are to the first one that is not called pintle
+  --baseline PATH            another build, which runs twice in each round; a second table has the
+                             ratios to it, and the spread between its two runs
   --members N                members per cluster (1)
   --tls                      use TLS for clients and members, with self-signed certificates
   --delay TIME               round-trip time between members, such as 10ms or 500us (0)
@@ -87,7 +89,8 @@ bench learners [options]     measure the leader of three voters with watchers at
   --pintle PATH, --rounds, --dir, --value-size, --rate, --seconds as for steady
 
 bench day [options]          measure three members at rest, and with 15 and 300 updates a second
-  --pintle PATH, --etcd PATH, --tls, --rounds, --dir as for compare; --seconds of each load (20)
+  --pintle PATH, --etcd PATH, --baseline PATH, --tls, --rounds, --dir as for compare
+  --seconds S                duration of each load (20)
 
 bench console [options]      time the tree and searches of the web console, and puts beside them
   --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use crate::baseline;
 use crate::compare::Reports;
 use crate::options::{Target, Workload};
 use crate::report::Report;
@@ -74,6 +75,19 @@ pub(crate) fn render_summary(
         }
     }
     out
+}
+
+/// Returns the comparison with `--baseline`, if there is one.
+pub(crate) fn render_spread(names: &[&str], workloads: &[Workload], reports: &Reports) -> String {
+    let mut rows = Vec::new();
+    for (at, workload) in workloads.iter().enumerate() {
+        for (figure, read) in [("CPU", CPU), ("p50", P50), ("p99", P99), ("peak RSS", PEAK)] {
+            let rounds = |server| reports[&(at, server)].iter().map(read).collect();
+            let values = (0..names.len()).map(rounds).collect();
+            rows.push(baseline::Row { part: workload.name(), figure, values });
+        }
+    }
+    baseline::render(names, &rows)
 }
 
 type Figure = fn(&Report) -> f64;
