@@ -9,8 +9,9 @@ use crate::Fatal;
 
 /// The number of bytes that are read from a file.
 const MAX_BYTES: usize = 4096;
-/// The number of directories from `member/pintle` up to the data directory.
-const DIR_LEVELS: usize = 3;
+/// The number of directories from `member/pintle` up to the parent of the data directory. A
+/// process may have created the data directory, and been killed before it had synced that parent.
+const DIR_LEVELS: usize = 4;
 
 /// Creates the file durably, and completely or not at all.
 pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<()> {
@@ -65,5 +66,36 @@ pub(crate) fn find_and_try_sync(disk: &dyn Disk, path: &Path) -> bool {
 }
 
 fn dirs_above(path: &Path) -> impl Iterator<Item = &Path> {
-    path.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty())
+    path.ancestors()
+        .skip(1)
+        .map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir })
+}
+
+#[cfg(test)]
+mod tests {
+    use pintle_env::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_file_is_durable_in_a_data_directory_that_a_killed_process_has_created() {
+        let path = Path::new("/data/member/pintle/rejoin");
+        for (seed, changes) in (0..20).flat_map(|seed| (0..12).map(move |at| (seed, at))) {
+            let disk = SimDisk::new(seed);
+            disk.crash_after(changes);
+            let _ = write(&disk, path, "text");
+            let disk = disk.kill();
+            if !find_and_sync(&disk, path).unwrap() {
+                write(&disk, path, "text").unwrap();
+            }
+            let found = read(&disk.crash(), path).ok();
+            assert_eq!(found.as_deref(), Some("text"), "seed {seed}, killed after {changes}");
+        }
+    }
+
+    #[test]
+    fn the_working_directory_is_above_a_relative_data_directory() {
+        let dirs = dirs_above(Path::new("m1.etcd/member/pintle/rejoin"));
+        assert_eq!(dirs.take(DIR_LEVELS).last(), Some(Path::new(".")));
+    }
 }

@@ -70,9 +70,8 @@ fn backups_are_checked_after_an_uploader_that_hangs_late_has_resumed() {
     reach_case(8579, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.stalls));
 }
 
-/// After one loss of its data, a member has its id removed. It then exits and asks for `--join`.
+/// A wiped member is killed while it records its loss, and later loses power.
 #[test]
-#[ignore = "long run: a seed that is known to fail"]
 fn a_member_that_has_given_up_its_id_joins_again() {
     run_plans(8475..8476, ClusterPlan::mixed);
 }
