@@ -7,7 +7,7 @@
 //! `apply`, `apply_ahead`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`,
 //! `failover`, `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`,
 //! `install_snapshot`, `lost_log`, `lost_position`, `history`, `history_marker`, `held_forwarded`,
-//! `v2`, `serving_learner`.
+//! `unneeded_entries`, `v2`, `serving_learner`.
 
 mod apply;
 mod apply_ahead;
@@ -37,6 +37,7 @@ pub(crate) mod queue;
 mod read_index;
 mod serving_learner;
 mod supervision;
+mod unneeded_entries;
 mod unrenewed_file;
 mod v2;
 
@@ -82,6 +83,7 @@ pub use propose::no_op_request;
 pub(crate) use propose::no_space_alarm_request;
 use read_index::PendingReads;
 use serving_learner::AgeCheck;
+use unneeded_entries::SharedIndexes;
 
 /// Ticks in which a starting member receives a message of the leader, if there is one.
 const TICKS_TO_HEAR: u32 = 3;
@@ -194,6 +196,7 @@ pub(crate) struct RaftLoop {
     held_answers: HeldAnswers,
     backlog: Backlog,
     old_entries: OldEntries,
+    shared_indexes: SharedIndexes,
     /// Whether steps write and sync the log, instead of leaving that to a thread.
     sync_inline: bool,
     election: Election,
@@ -260,6 +263,7 @@ impl RaftLoop {
             pending_applies: PendingApplies::default(),
             held_answers: HeldAnswers::default(),
             backlog: Backlog::default(),
+            shared_indexes: SharedIndexes::default(),
             sync_inline: true,
             election: Election::new(now),
             has_leader_timed_out: false,
@@ -330,7 +334,7 @@ impl RaftLoop {
         if self.stop_at.is_some_and(|at| at <= now) {
             return Err(Fatal::Removed);
         }
-        self.advance_time();
+        self.advance_time()?;
         self.propose_held();
         self.batch.proposals.append(&mut input.proposals);
         let has_proposed = self.propose_batch();
@@ -621,12 +625,13 @@ impl RaftLoop {
         })
     }
 
-    fn advance_time(&mut self) {
+    fn advance_time(&mut self) -> Result<(), Fatal> {
         let now = self.now;
         let had_leader = self.leader().is_some();
         if now >= self.next_tick {
             self.serve_lessor(true);
             self.track_lags();
+            self.drop_unneeded_entries()?;
             self.proposals.drop_abandoned();
             self.context.member_status.ticked.notify_waiters();
             if !self.pause_election() && !self.is_muted() {
@@ -647,6 +652,7 @@ impl RaftLoop {
         }
         self.compact_if_due();
         self.expire_if_due();
+        Ok(())
     }
 
     /// Returns whether this member leads and has applied everything from before its term.

@@ -244,7 +244,7 @@ impl RaftLoop {
         self.drop_entries_to(index)
     }
 
-    fn drop_entries_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
+    pub(super) fn drop_entries_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
         self.create_raft_snapshot()?;
         Ok(self.parts.raft.storage_mut().compact(index)?)
     }

@@ -37,7 +37,7 @@ const INITIAL_TERM: u64 = 1;
 /// The state for each other member.
 #[derive(Debug)]
 pub(super) struct OldEntries {
-    /// The entries after this index are in memory, or were dropped from it only for their size.
+    /// The entries after this index are in memory, or were dropped only for their size or age.
     pub(super) recent_after: u64,
     members: BTreeMap<NodeId, MemberLag>,
 }
