@@ -279,15 +279,17 @@ impl Authorizer {
     }
 
     /// Proposes a request with the caller's user. Its permission is checked when it is applied.
+    ///
+    /// The request is on the heap, because each nested future would keep two copies of it.
     pub(crate) async fn propose(
         &self,
         caller: &Caller,
-        mut request: InternalRaftRequest,
+        mut request: Arc<InternalRaftRequest>,
     ) -> Result<(Reply, i64), Error> {
         if self.node.auth().is_enabled()
             && let Some(user) = self.auth.authenticate(&self.node, &caller.credentials).await?
         {
-            request.header = Some(RequestHeader {
+            Arc::make_mut(&mut request).header = Some(RequestHeader {
                 username: user.username.to_string(),
                 auth_revision: user.revision,
                 ..RequestHeader::default()

@@ -77,9 +77,9 @@ impl Node {
     /// differently.
     pub fn propose(
         &self,
-        request: InternalRaftRequest,
+        request: impl Into<Arc<InternalRaftRequest>>,
     ) -> impl Future<Output = Result<(Reply, i64), Error>> {
-        crate::older_etcd::propose(&self.driver, request)
+        crate::older_etcd::propose(&self.driver, request.into())
     }
 
     /// Returns when everything acknowledged before the call is visible to reads.

@@ -18,6 +18,8 @@
 //! A request that etcd may not check at all carries no auth revision, so that both execute it after
 //! an unrelated change. They still differ if that change revokes the request's own permission.
 
+use std::sync::Arc;
+
 use pintle_proto::etcdserverpb::request_op::Request as Op;
 use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RequestOp, TxnRequest};
 use pintle_state::{AuthInfo, OpReply, Reply, RequiredPermission, Views};
@@ -29,7 +31,7 @@ use crate::{Error, Versions};
 /// Proposes a request in a form that has the same effect in each etcd that may apply it.
 pub(crate) async fn propose(
     driver: &Driver,
-    request: InternalRaftRequest,
+    request: Arc<InternalRaftRequest>,
 ) -> Result<(Reply, i64), Error> {
     let is_held = driver.context.limits.max_cluster_version.is_some();
     if request.txn.as_ref().is_some_and(version_compat::puts_a_deleted_key) {
@@ -41,7 +43,7 @@ pub(crate) async fn propose(
         }
     }
     if is_held || version_compat::skips_checks(driver.views().members.cluster_version()) {
-        return Box::pin(propose_checked(driver, request)).await;
+        return Box::pin(propose_checked(driver, Arc::unwrap_or_clone(request))).await;
     }
     driver.propose(request).await
 }

@@ -52,7 +52,7 @@ pub(super) async fn status(
     let auth_status = Some(Box::new(decode::<pb::AuthStatusRequest>(request)?));
     let proposal = InternalRaftRequest { auth_status, ..Default::default() };
     let node = &services.node;
-    let (reply, revision) = match services.authorizer.propose(&caller, proposal).await {
+    let (reply, revision) = match services.authorizer.propose(&caller, Arc::new(proposal)).await {
         Err(pintle_node::Error::OlderMembers { .. }) => {
             node.read_barrier().await?;
             let (enabled, revision) = (node.auth().is_enabled(), node.auth().store().revision());

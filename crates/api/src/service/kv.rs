@@ -174,7 +174,7 @@ pub(super) async fn put(
     services.node.maintenance().check_quota(pintle_state::put_cost(&request)).await?;
     checks::put(&request)?;
     let caller = caller.with_child_span("put", || vec![trace::text("key", &request.key)]);
-    let proposal = InternalRaftRequest { put: Some(request), ..Default::default() };
+    let proposal = Arc::new(InternalRaftRequest { put: Some(request), ..Default::default() });
     write(&services, &caller, proposal, encoded, RangeSize::default()).await
 }
 
@@ -188,7 +188,8 @@ pub(super) async fn delete_range(
     let caller =
         caller.with_child_span("delete_range", || trace::delete_range_attributes(&request));
     let size = services.node.reads().size_of_delete(&request);
-    let proposal = InternalRaftRequest { delete_range: Some(request), ..Default::default() };
+    let proposal =
+        Arc::new(InternalRaftRequest { delete_range: Some(request), ..Default::default() });
     write(&services, &caller, proposal, encoded, size).await
 }
 
@@ -204,7 +205,7 @@ pub(super) async fn txn(
     let reads = services.node.reads();
     let size = reads.size_of_txn(&request);
     if !pintle_state::is_read_only(&request) {
-        let proposal = InternalRaftRequest { txn: Some(request), ..Default::default() };
+        let proposal = Arc::new(InternalRaftRequest { txn: Some(request), ..Default::default() });
         return write(&services, &caller, proposal, encoded, size).await;
     }
     let mut share = ReplyShare::new(&services, &caller, size);
@@ -247,7 +248,7 @@ pub(super) async fn compact(
 async fn write(
     services: &Services,
     caller: &Caller,
-    request: InternalRaftRequest,
+    request: Arc<InternalRaftRequest>,
     encoded: Bytes,
     size: RangeSize,
 ) -> Result<UnaryReply, Status> {
@@ -286,7 +287,7 @@ pub(super) async fn propose(
     caller: &Caller,
     request: InternalRaftRequest,
 ) -> Result<Bytes, Status> {
-    let (reply, revision) = services.authorizer.propose(caller, request).await?;
+    let (reply, revision) = services.authorizer.propose(caller, Arc::new(request)).await?;
     if let Some(effects) = &caller.audit {
         effects.lock().add_lease_reply(&reply, revision);
     }

@@ -56,6 +56,14 @@ impl Driver {
     /// Runs the tasks of a runtime until `until` completes, and the steps that they ask for.
     pub(crate) fn run_with_steps(&self, runtime: &Arc<Runtime>, until: impl Future<Output = ()>) {
         REQUEST.set(StepRequest { driver: self.address(), ..StepRequest::default() });
+        // A timer that is earlier than all others makes the runtime wake itself with a system call.
+        // This one keeps the timeout of a request from being the earliest.
+        let interval = self.context.limits.request_timeout;
+        runtime.spawn(async move {
+            loop {
+                tokio::time::sleep(interval).await;
+            }
+        });
         let mut until = pin!(until);
         let mut is_step_next = poll_fn(|cx| match take_request(cx.waker()) {
             true => Poll::Ready(true),
@@ -64,12 +72,15 @@ impl Driver {
         // The reads of a step have no timeout: it cannot go on without them.
         let timeout = self.context.limits.disk_read_timeout;
         while pintle_env::with_read_timeout(timeout, || runtime.block_on(&mut is_step_next)) {
-            self.step_if_free(|step| {
+            let has_input_left = self.step_if_free(|step| {
                 let (runtime, since) = (Arc::clone(runtime), self.context.now());
                 *self.inline_step.lock() = Some(LeftRuntime { runtime, since, takeover: None });
                 step();
                 *self.inline_step.lock() = None;
             });
+            if has_input_left {
+                self.context.wake();
+            }
         }
         REQUEST.take();
     }
@@ -132,7 +143,7 @@ mod tests {
     async fn tasks_run_while_their_thread_is_held_up_in_a_step() {
         let cluster = Cluster::new(1);
         let driver = Arc::clone(&cluster.members[0].node.driver);
-        let runtime = Arc::new(Builder::new_current_thread().build().unwrap());
+        let runtime = Arc::new(Builder::new_current_thread().enable_time().build().unwrap());
         let (tasks, own) = (runtime.handle().clone(), Arc::clone(&driver));
         let (stop, stopped) = oneshot::channel::<()>();
         let until = async { drop(stopped.await) };

@@ -31,8 +31,9 @@ impl Driver {
     /// user.
     pub(crate) async fn propose(
         &self,
-        request: InternalRaftRequest,
+        request: impl Into<Arc<InternalRaftRequest>>,
     ) -> Result<(Reply, i64), Error> {
+        let request = request.into();
         let (begun, kind) = (self.context.now(), RequestKind::of(&request));
         let count_refused =
             |_: &Error| self.context.metrics.observe_request(kind, false, Duration::ZERO);
@@ -91,7 +92,7 @@ impl Driver {
 
     fn enqueue(
         &self,
-        request: InternalRaftRequest,
+        request: Arc<InternalRaftRequest>,
     ) -> Result<oneshot::Receiver<Result<AppliedRequest, Error>>, Error> {
         let context = &*self.context;
         if context.member_status.stopped.is_set() {

@@ -95,16 +95,20 @@ impl Driver {
 
     /// Runs a step on this thread, unless another thread is running one. That one checks the queue
     /// after it has unlocked the raft loop. `run` is called with the lock held, and calls the step.
-    pub(super) fn step_if_free(&self, run: impl FnOnce(&mut dyn FnMut())) {
-        let Ok(mut raft_loop) = self.raft_loop.try_lock() else { return };
+    ///
+    /// Returns whether input is left, which the caller must have processed.
+    #[must_use]
+    pub(super) fn step_if_free(&self, run: impl FnOnce(&mut dyn FnMut())) -> bool {
+        let Ok(mut raft_loop) = self.raft_loop.try_lock() else { return false };
         run(&mut || self.step(&mut raft_loop, &mut Input::default()));
         let is_due_earlier =
             nanos(raft_loop.wake_at()) < self.wake_at_nanos.load(Ordering::Relaxed);
         drop(raft_loop);
-        // Threads that found the raft loop locked have left their input to this one.
-        if is_due_earlier || self.queue.len() > 0 {
+        if is_due_earlier {
             self.context.wake();
         }
+        // Threads that found the raft loop locked have left their input to this one.
+        self.queue.len() > 0
     }
 
     /// Runs a step on the raft thread. Returns the time of the next one that is due without input.
@@ -118,11 +122,17 @@ impl Driver {
 
     /// Has the queued input processed: on this thread if steps are short, else on the raft thread.
     pub(crate) fn step_or_wake(&self) {
-        if self.step_micros.load(Ordering::Relaxed) > INLINE_MICROS {
-            self.context.wake();
-        } else {
-            self.step_if_free(|step| step());
+        // The end of a sync and an acknowledgement often arrive together, so a second step is common.
+        for max_input in [usize::MAX, INLINE_LIMIT] {
+            let are_steps_long = self.step_micros.load(Ordering::Relaxed) > INLINE_MICROS;
+            if are_steps_long || self.queue.len() > max_input {
+                break;
+            }
+            if !self.step_if_free(|step| step()) {
+                return;
+            }
         }
+        self.context.wake();
     }
 }
 

@@ -1,6 +1,7 @@
 //! The space quota: the check of requests, warnings before it is used up, and automatic disarming
 //! of this member's NOSPACE alarm.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use pintle_goformat::human_bytes;
@@ -76,7 +77,7 @@ impl Maintenance<'_> {
         };
         if !views.alarms.is_active(AlarmType::Nospace) && !Status::new(self.driver).is_learner() {
             let alarm = Some(no_space_alarm_request(self.context.member_id));
-            let raise = InternalRaftRequest { alarm, ..Default::default() };
+            let raise = Arc::new(InternalRaftRequest { alarm, ..Default::default() });
             if let Err(error) = self.driver.propose(raise).await {
                 tracing::warn!(%error, "failed to raise the alarm that space is used up");
             }

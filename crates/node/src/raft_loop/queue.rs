@@ -31,16 +31,18 @@ impl Proposal {
     /// the cluster version that `agreed` returns. The caller sets `answer` to receive the result.
     pub(crate) fn new(
         id: u64,
-        mut request: InternalRaftRequest,
+        request: impl Into<Arc<InternalRaftRequest>>,
         agreed: impl FnOnce() -> Option<Version>,
     ) -> Result<Self, Error> {
+        let mut shared = request.into();
+        let request = Arc::make_mut(&mut shared);
         request.header.get_or_insert_default().id = id;
         if let Some(v2) = &mut request.v2 {
             // The log has it without the header.
             v2.id = Some(id);
         }
-        let encoded = version_compat::encode(&request, agreed)?;
-        Ok(Self { request: Arc::new(request), encoded, answer: None })
+        let encoded = version_compat::encode(request, agreed)?;
+        Ok(Self { request: shared, encoded, answer: None })
     }
 
     /// Returns whether the caller has given up. The request must then not be proposed any more.
