@@ -26,6 +26,8 @@ const TARGETS: [&str; 4] = [
 const GLIBC: &str = "2.17";
 /// The Python environment with zig and `cargo-zigbuild`, from `.ci/install zig`.
 const ZIG_ENVIRONMENT: &str = "target/tools/zig";
+/// The sources of Rust's library, from `.ci/install rust-src`.
+const LIBRARY_SOURCES: &str = "target/tools/rust-src/library";
 
 /// Returns the given programs, and new ones for the targets; without either, for all targets. Each
 /// comes with whether zig has linked it.
@@ -65,11 +67,16 @@ fn build_with_zig(root: &Path, target: &str) -> anyhow::Result<Command> {
     let is_static = target.ends_with("musl");
     build.arg(if is_static { target.to_owned() } else { format!("{target}.{GLIBC}") });
     if !rustc_path(&["target-libdir", "--target", target])?.exists() {
-        ensure!(
-            rustc_path(&["sysroot"])?.join("lib/rustlib/src").exists(),
-            "Rust's library for {target} is missing: run `rustup target add {target}`, or \
-             `rustup component add rust-src` to have it built"
-        );
+        if !rustc_path(&["sysroot"])?.join("lib/rustlib/src").exists() {
+            let sources = root.join(LIBRARY_SOURCES).canonicalize().with_context(|| {
+                format!(
+                    "Rust's library for {target} is missing: run `rustup target add {target}`, or \
+                     `.ci/install rust-src` to have it built"
+                )
+            })?;
+            // Cargo has no other setting for sources outside of the compiler's directory.
+            build.env("__CARGO_TESTS_ONLY_SRC_ROOT", sources);
+        }
         build.env("RUSTC_BOOTSTRAP", "1").arg("-Zbuild-std=std,panic_abort");
         if is_static {
             // The start files of musl are a part of the missing library. zig has its own.
