@@ -32,6 +32,8 @@ pub(super) const MIN_FREE_BYTES: u64 = 256 << 10;
 struct Network {
     messages: Mutex<Vec<raftpb::Message>>,
     snapshots: Mutex<Vec<(SnapshotMessage, DbSnapshot)>>,
+    /// The id of a member whose connections count as broken.
+    disconnected: Mutex<Option<u64>>,
 }
 
 impl PeerTransport for Network {
@@ -45,8 +47,8 @@ impl PeerTransport for Network {
         self.snapshots.lock().unwrap().push((message, db));
     }
 
-    fn active_for(&self, _: u64) -> Option<Duration> {
-        Some(Duration::from_secs(60))
+    fn active_for(&self, id: u64) -> Option<Duration> {
+        (*self.disconnected.lock().unwrap() != Some(id)).then_some(Duration::from_secs(60))
     }
 
     fn renew_lease(&self, _: u64, _: i64) -> PeerResponse<i64> {
@@ -215,6 +217,12 @@ impl Cluster {
             Member::start(TESTED, disk, &self.clock, &self.network, self.configure);
         (self.keeps_snapshot, self.kept_snapshot) = (false, None);
         self.report_snapshot(self.members[TESTED].node.member_id(), false);
+    }
+
+    /// Lets the connections of the isolated member count as broken, and all others as working.
+    pub(super) fn notice_isolation(&self) {
+        let id = self.isolated.map(|number| self.members[number].node.member_id());
+        *self.network.disconnected.lock().unwrap() = id;
     }
 
     pub(super) fn report_snapshot(&self, to: u64, arrived: bool) {

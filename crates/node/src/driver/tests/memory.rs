@@ -1,4 +1,5 @@
-//! Checks the guarantee of `raft_loop/backlog.rs`, and the memory of the log at a start.
+//! Checks the guarantees of `raft_loop/backlog.rs` and `raft_loop/unneeded_entries.rs`, and the
+//! memory of the log at a start.
 //!
 //! The tested member commits its db file, and applies long requests, only in `Cluster::settle`.
 
@@ -148,4 +149,68 @@ fn requests_are_refused_while_over_5000_committed_entries_wait() {
     assert!(is_refused(&mut cluster, revoke()));
     cluster.settle();
     assert!(!is_refused(&mut cluster, put(0)));
+}
+
+/// Returns a cluster that has just applied 20 entries of 10 kB, of which 13 fill a small log.
+fn start_with_burst(leader: usize, isolated: Option<usize>) -> Cluster {
+    let mut cluster = start(leader, |options| {
+        (options.raft.snapshot_count, options.raft.catchup_entries) = (10_000, 5000);
+    });
+    cluster.isolated = isolated;
+    for _ in 0..20 {
+        cluster.write(put(10_000));
+    }
+    cluster
+}
+
+fn wait_seconds(cluster: &mut Cluster, seconds: usize) {
+    (0..10 * seconds).for_each(|_| cluster.tick());
+}
+
+#[test]
+fn entries_leave_the_memory_some_seconds_after_all_members_have_them() {
+    for leader in [TESTED, 1] {
+        let mut cluster = start_with_burst(leader, None);
+        wait_seconds(&mut cluster, 5);
+        assert!(entries_in_memory(&cluster) > 20);
+        wait_seconds(&mut cluster, 2);
+        assert_eq!(entries_in_memory(&cluster), 13);
+    }
+}
+
+#[test]
+fn the_last_request_stays_in_memory_however_large_it_is() {
+    let mut cluster = start_with_burst(1, None);
+    cluster.write(put(200_000));
+    cluster.make_leader(2);
+    wait_seconds(&mut cluster, 7);
+    assert_eq!(entries_in_memory(&cluster), 2, "the request, and the entry of the new leader");
+}
+
+#[test]
+fn entries_stay_in_memory_while_a_member_is_away_or_known_to_be_behind() {
+    for (leader, is_noticed) in [(TESTED, false), (TESTED, true), (1, true)] {
+        let mut cluster = start_with_burst(leader, Some(2));
+        if is_noticed {
+            cluster.notice_isolation();
+        }
+        wait_seconds(&mut cluster, 10);
+        assert!(entries_in_memory(&cluster) > 20, "leader {leader}");
+        cluster.isolated = None;
+        cluster.notice_isolation();
+        assert_all_catch_up(&mut cluster);
+        assert_eq!(entries_in_memory(&cluster), 13, "leader {leader}");
+    }
+}
+
+#[test]
+fn a_new_leader_sends_the_entries_that_it_has_dropped_from_its_disk() {
+    let mut cluster = start_with_burst(1, Some(2));
+    wait_seconds(&mut cluster, 7);
+    assert_eq!(entries_in_memory(&cluster), 13);
+    cluster.make_leader(TESTED);
+    (cluster.isolated, cluster.keeps_snapshot) = (None, true);
+    assert_all_catch_up(&mut cluster);
+    assert!(cluster.kept_snapshot.is_none());
+    assert!(cluster.members[TESTED].node.context.metrics.catch_up_entries.get() > 0);
 }
