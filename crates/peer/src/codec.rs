@@ -93,6 +93,8 @@ impl Encoder {
     }
 
     pub(crate) fn encode(&mut self, message: &Message, out: &mut BytesMut) {
+        // At most, there is a first byte, two numbers, and a length for each entry.
+        out.reserve(message.encoded_len() + 1 + (2 + message.entries.len()) * LENGTH_SIZE);
         if self.stream_type == StreamType::Message {
             return put_with_length(message, out);
         }

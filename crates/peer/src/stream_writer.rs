@@ -27,8 +27,6 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The size of the messages up to which their sender writes them itself.
 const MAX_INLINE_BYTES: usize = 16 << 10;
 const MAX_INLINE_MESSAGES: usize = 4;
-/// Larger buffers are freed after use.
-const MAX_KEPT_BUFFER_BYTES: usize = 256 << 10;
 
 /// The queue of messages for one type of stream to one member. It outlives the connections.
 #[derive(Debug)]
@@ -127,7 +125,6 @@ impl StreamWriter {
             writer: Arc::clone(self),
             stream_id: state.last_stream_id,
             encoder: Encoder::new(self.stream_type),
-            buffer: BytesMut::new(),
             heartbeat_timer: Box::pin(tokio::time::sleep(HEARTBEAT_INTERVAL)),
             on_disconnect: Some(Box::new(on_disconnect)),
         };
@@ -166,8 +163,6 @@ pub(crate) struct StreamBody {
     writer: Arc<StreamWriter>,
     stream_id: u64,
     encoder: Encoder,
-    /// Encoded messages. The memory is reused after the previous chunk has been written.
-    buffer: BytesMut,
     heartbeat_timer: Pin<Box<Sleep>>,
     on_disconnect: Option<Box<dyn FnOnce() + Send + Sync>>,
 }
@@ -181,6 +176,7 @@ impl hyper::body::Body for StreamBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let this = &mut *self;
+        let mut buffer = BytesMut::new();
         loop {
             // Messages are encoded without the lock, so that the node need not wait to queue more.
             let message = {
@@ -190,34 +186,30 @@ impl hyper::body::Body for StreamBody {
                     return Poll::Pending;
                 }
                 let message = state.queue.pop_front();
-                if message.is_none() && this.buffer.is_empty() {
+                if message.is_none() && buffer.is_empty() {
                     state.waker = Some(cx.waker().clone());
                 }
                 message
             };
             let Some(message) = message else { break };
-            let buffered = this.buffer.len();
-            this.encoder.encode(&message, &mut this.buffer);
+            let buffered = buffer.len();
+            this.encoder.encode(&message, &mut buffer);
             if let Some(counter) = &this.writer.append_counter {
-                counter.sent(&message, this.buffer.len() - buffered);
+                counter.sent(&message, buffer.len() - buffered);
             }
-            if this.buffer.len() >= CHUNK_BYTES {
+            if buffer.len() >= CHUNK_BYTES {
                 break;
             }
         }
-        if this.buffer.is_empty() {
+        if buffer.is_empty() {
             match this.heartbeat_timer.as_mut().poll(cx) {
-                Poll::Ready(()) => this.encoder.encode_heartbeat(&mut this.buffer),
+                Poll::Ready(()) => this.encoder.encode_heartbeat(&mut buffer),
                 Poll::Pending => return Poll::Pending,
             }
         }
         this.heartbeat_timer.as_mut().reset(Instant::now() + HEARTBEAT_INTERVAL);
-        let bytes = this.buffer.split().freeze();
-        if bytes.len() > MAX_KEPT_BUFFER_BYTES {
-            this.buffer = BytesMut::new();
-        }
-        this.writer.sent_bytes.inc_by(bytes.len() as u64);
-        Poll::Ready(Some(Ok(Frame::data(bytes))))
+        this.writer.sent_bytes.inc_by(buffer.len() as u64);
+        Poll::Ready(Some(Ok(Frame::data(buffer.freeze()))))
     }
 }
 
