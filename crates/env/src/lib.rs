@@ -11,7 +11,7 @@
 //!
 //! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
 //! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`,
-//! `timed_disk`, `read_timeout`, `threads`, `blocking_pool`, `bulk_memory`.
+//! `timed_disk`, `read_timeout`, `threads`, `blocking_pool`, `bulk_memory`, `freed_memory`.
 
 mod blocking_pool;
 mod bulk_memory;
@@ -20,6 +20,7 @@ mod clock;
 mod control_group;
 mod disk;
 mod failpoint;
+mod freed_memory;
 mod open_watch;
 mod random;
 mod read_timeout;
@@ -39,6 +40,7 @@ pub use disk::{Access, Disk, DiskSpace, File, Ownership};
 pub use failpoint::failpoint;
 #[cfg(feature = "failpoints")]
 pub use failpoint::{InvalidTerms, configure_failpoint, failpoints};
+pub use freed_memory::{COLLECT_INTERVAL, collect_freed_memory, set_memory_collector};
 pub use random::Random;
 pub use read_timeout::with_read_timeout;
 pub use real_disk::RealDisk;

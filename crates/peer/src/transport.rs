@@ -112,6 +112,12 @@ impl Transport {
             stop,
         });
         runtime.spawn(url_mismatch::watch(Arc::clone(&shared)));
+        runtime.spawn(async {
+            loop {
+                tokio::time::sleep(pintle_env::COLLECT_INTERVAL).await;
+                pintle_env::collect_freed_memory();
+            }
+        });
         let thread = pintle_env::spawn_thread("peer", move || {
             pool.use_on_this_thread();
             let _ = runtime.block_on(stopped.wait_for(|stop| *stop));

@@ -33,6 +33,8 @@ pub(crate) fn configure() {
 
 /// Starts the thread that returns the freed memory of a member.
 pub(crate) fn start_returning_memory() {
+    // The thread below cannot reach the heaps of other threads, so they empty those themselves.
+    pintle_env::set_memory_collector(|| mimalloc::collect(false));
     let limit = pintle_env::memory_limit().unwrap_or(u64::MAX);
     let started = pintle_env::spawn_thread("memory", move || {
         loop {

@@ -56,12 +56,12 @@ impl Driver {
     /// Runs the tasks of a runtime until `until` completes, and the steps that they ask for.
     pub(crate) fn run_with_steps(&self, runtime: &Arc<Runtime>, until: impl Future<Output = ()>) {
         REQUEST.set(StepRequest { driver: self.address(), ..StepRequest::default() });
-        // A timer that is earlier than all others makes the runtime wake itself with a system call.
-        // This one keeps the timeout of a request from being the earliest.
-        let interval = self.context.limits.request_timeout;
-        runtime.spawn(async move {
+        // This timer also comes before the timeout of any new request. That saves a system call,
+        // with which the runtime wakes itself for a timer that is earlier than all others.
+        runtime.spawn(async {
             loop {
-                tokio::time::sleep(interval).await;
+                tokio::time::sleep(pintle_env::COLLECT_INTERVAL).await;
+                pintle_env::collect_freed_memory();
             }
         });
         let mut until = pin!(until);

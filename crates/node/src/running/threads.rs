@@ -11,6 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, mpsc};
 use std::task::{self, Wake, Waker};
 use std::thread::{JoinHandle, Thread};
+use std::time::Duration;
 
 use crate::driver::Driver;
 use crate::driver::workers::WorkerStates;
@@ -122,8 +123,13 @@ fn run_raft_loop(driver: &Driver) {
     let mut input = Input::default();
     // A new member that is stopped at once stores its cluster, too.
     driver.step_on_raft_thread(&mut input);
+    let mut collect_at = Duration::ZERO;
     while !context.member_status.stopped.is_set() {
         let wake_at = driver.step_on_raft_thread(&mut input);
+        if wake_at >= collect_at {
+            pintle_env::collect_freed_memory();
+            collect_at = wake_at + pintle_env::COLLECT_INTERVAL;
+        }
         if driver.queue.len() == 0 {
             std::thread::park_timeout(wake_at.saturating_sub(context.environment.clock.now()));
         }

@@ -164,6 +164,7 @@ impl DbWorker {
     /// Runs steps until the thread is stopped or fails.
     pub(crate) fn run(mut self) {
         while let Ok(pause) = self.step() {
+            pintle_env::collect_freed_memory();
             self.committer.wait_for_work(pause);
         }
     }

@@ -1,4 +1,4 @@
-//! While a member is down, the others keep only a bounded part of the log.
+//! Members shrink after a burst. While one is down, the others keep only a bounded part of the log.
 //!
 //! Long run: `PINTLE_ROUNDS=200 cargo test --release -p pintle-e2e cluster::memory -- --nocapture`.
 
@@ -53,6 +53,33 @@ fn memory_and_log_stay_bounded_while_a_member_is_down() {
     }
     cluster.restart(down).unwrap();
     cluster.check_equal_hashes().unwrap();
+}
+
+#[test]
+fn members_shrink_again_after_a_burst() {
+    const MAX_GROWTH_BYTES: u64 = 10 << 20;
+    let pintle = Server::pintle();
+    let cluster =
+        Cluster::start_with_stable_leader("burst", &[&pintle; 3], &["--unsafe-no-fsync"]).unwrap();
+    let before = resident_bytes(&cluster);
+    std::thread::scope(|scope| {
+        for at in cluster.running().repeat(4) {
+            let client = Client::connect(cluster.member(at)).unwrap();
+            // The allocator has separate pages for each range of sizes. The last value is small.
+            scope.spawn(move || {
+                for kilobytes in (1..500).step_by(20).rev() {
+                    let value = vec![0; kilobytes << 10].into();
+                    let put = PutRequest { key: "k".into(), value, ..PutRequest::default() };
+                    client.call(&put).unwrap();
+                }
+            });
+        }
+    });
+    let has_shrunk = pintle_e2e::wait_until(Duration::from_secs(60), || {
+        let mut sizes = before.iter().zip(resident_bytes(&cluster));
+        sizes.all(|(before, now)| now < before + MAX_GROWTH_BYTES).then_some(())
+    });
+    assert!(has_shrunk.is_some(), "resident {before:?}, then {:?}", resident_bytes(&cluster));
 }
 
 /// Overwrites a few keys many times, with compactions in between.
