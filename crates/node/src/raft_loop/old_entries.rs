@@ -28,7 +28,7 @@ const MAX_MESSAGES_IN_FLIGHT: usize = 8;
 const SNAPSHOT_BYTES_PER_ENTRY: u64 = 1024;
 /// The number of segments from which a member gets the last `--snapshot-catchup-entries`, however
 /// small a snapshot would be. So a leader with little memory sends no more snapshots than others.
-const RECENT_SEGMENTS: usize = 4;
+pub(super) const RECENT_SEGMENTS: usize = 4;
 /// The number of failed reads in a row after which the log counts as damaged.
 const MAX_FAILED_READS: u32 = 3;
 /// The term of the entries with which a new or a restored member begins.
@@ -267,10 +267,12 @@ impl RaftLoop {
         let Some(lag) = self.old_entries.members.get_mut(&job.to) else { return Ok(()) };
         lag.is_reading = false;
         let (transfer, to) = (&mut lag.transfer, MemberId(job.to.get()));
+        // A new member of a young cluster gets the whole log, as it would from memory.
+        let is_whole_log = job.read.after == 0 && self.old_entries.recent_after == 0;
         match result {
             _ if transfer.needs_snapshot => {}
             // The log of a member that was restored from a backup only seems to match.
-            Ok(Some(found)) if found.previous_term > INITIAL_TERM => {
+            Ok(Some(found)) if found.previous_term > INITIAL_TERM || is_whole_log => {
                 if transfer.bookmarks.is_empty() {
                     let text = "sending entries from the log on disk to a member that is behind";
                     tracing::info!("remote-peer-id" = %to, index = job.read.after, "{text}");
