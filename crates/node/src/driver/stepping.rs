@@ -96,7 +96,7 @@ impl Driver {
     /// Runs a step on this thread, unless another thread is running one. That one checks the queue
     /// after it has unlocked the raft loop. `run` is called with the lock held, and calls the step.
     ///
-    /// Returns whether input is left, which the caller must have processed.
+    /// Returns whether input is left. The caller must then run a step, or wake the raft thread.
     #[must_use]
     pub(super) fn step_if_free(&self, run: impl FnOnce(&mut dyn FnMut())) -> bool {
         let Ok(mut raft_loop) = self.raft_loop.try_lock() else { return false };
@@ -122,17 +122,18 @@ impl Driver {
 
     /// Has the queued input processed: on this thread if steps are short, else on the raft thread.
     pub(crate) fn step_or_wake(&self) {
-        // The end of a sync and an acknowledgement often arrive together, so a second step is common.
-        for max_input in [usize::MAX, INLINE_LIMIT] {
-            let are_steps_long = self.step_micros.load(Ordering::Relaxed) > INLINE_MICROS;
-            if are_steps_long || self.queue.len() > max_input {
-                break;
-            }
-            if !self.step_if_free(|step| step()) {
-                return;
-            }
+        let are_steps_short = || self.step_micros.load(Ordering::Relaxed) <= INLINE_MICROS;
+        let mut has_input = true;
+        if are_steps_short() {
+            has_input = self.step_if_free(|step| step());
         }
-        self.context.wake();
+        // The end of a sync and an acknowledgement often arrive together.
+        if has_input && are_steps_short() && self.queue.len() <= INLINE_LIMIT {
+            has_input = self.step_if_free(|step| step());
+        }
+        if has_input {
+            self.context.wake();
+        }
     }
 }
 

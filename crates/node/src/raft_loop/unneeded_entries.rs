@@ -5,8 +5,10 @@
 //! [`KEEP_TIME`] after it was applied and synced, unless it is at the end of the log. No entry is
 //! dropped for its age while a member is away.
 //!
-//! A follower cannot see how far another follower has come. If it becomes the leader of one that is
-//! further behind, it sends these entries from its disk (`old_entries`).
+//! A new member gets these entries from the disk (`old_entries`). So does a member that was behind
+//! under another leader, since a follower cannot see how far the others have come. Therefore
+//! nothing is dropped if `--max-wals` keeps too little of the log. A member that returns with older
+//! files than it has had may get a snapshot instead.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,35 +16,39 @@ use std::time::Duration;
 use pintle_raft::{LogIndex, StateRole, Storage as _};
 
 use super::RaftLoop;
+use super::old_entries::RECENT_SEGMENTS;
 use crate::Fatal;
 use crate::log_memory::{SMALL_LOG_BYTES, last_entry_to_drop, memory_after};
 
 /// A little more than the five seconds after which a silent member counts as away by default.
 const KEEP_TIME: Duration = Duration::from_secs(6);
 
-/// The time of each recent tick, and the index that all members seemed to have then.
-pub(super) type SharedIndexes = VecDeque<(Duration, LogIndex)>;
+/// The time of each recent tick, and the last entry that no member was known to lack then.
+pub(super) type ReplicatedIndexes = VecDeque<(Duration, LogIndex)>;
 
 impl RaftLoop {
     /// Drops the entries that have become old enough. Call it with each tick.
     pub(super) fn drop_unneeded_entries(&mut self) -> Result<(), Fatal> {
-        let Some(shared) = self.index_of_all_members() else {
-            self.shared_indexes.clear();
+        if (1..RECENT_SEGMENTS).contains(&self.parts.snapshots.max_wals) {
+            return Ok(());
+        }
+        let Some(replicated) = self.replicated_index() else {
+            self.replicated_indexes.clear();
             return Ok(());
         };
-        self.shared_indexes.push_back((self.now, shared));
-        let mut old = None;
+        self.replicated_indexes.push_back((self.now, replicated));
+        let mut last_unneeded = None;
         while let Some((_, index)) =
-            self.shared_indexes.pop_front_if(|(at, _)| *at + KEEP_TIME <= self.now)
+            self.replicated_indexes.pop_front_if(|(at, _)| *at + KEEP_TIME <= self.now)
         {
-            old = Some(index.min(shared));
+            last_unneeded = Some(index.min(replicated));
         }
-        let Some(old) = old else { return Ok(()) };
+        let Some(last_unneeded) = last_unneeded else { return Ok(()) };
         // A member that returns compares its last request with the leader's (`history`). So a small
         // log stays, together with the entry before it, which may be that request.
         let storage = self.parts.raft.storage();
-        let max_bytes = memory_after(storage, old) + SMALL_LOG_BYTES;
-        let first_kept = last_entry_to_drop(storage, old.next(), max_bytes);
+        let max_bytes = memory_after(storage, last_unneeded) + SMALL_LOG_BYTES;
+        let first_kept = last_entry_to_drop(storage, last_unneeded.next(), max_bytes);
         match first_kept.filter(|index| *index > storage.first_index()) {
             Some(index) => self.drop_entries_to(index.prev()),
             None => Ok(()),
@@ -50,7 +56,7 @@ impl RaftLoop {
     }
 
     /// Returns the last durable entry that no member is known to lack; `None` if one is away.
-    fn index_of_all_members(&self) -> Option<LogIndex> {
+    fn replicated_index(&self) -> Option<LogIndex> {
         let (status, peers) = (self.parts.raft.status(), self.context.peers.get()?);
         let mut index = status.applied.min(LogIndex(self.durable_index()));
         for (id, progress) in status.progress.iter().filter(|(id, _)| *id != status.id) {

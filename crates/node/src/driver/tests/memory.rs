@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::cluster::{Cluster, TESTED};
 use crate::raft_loop::AppliedRequest;
 use crate::raft_loop::queue::Proposal;
-use crate::{Error, Feature, Node, Options};
+use crate::{Error, Feature, Node, Options, RaftOptions};
 
 const VALUE_BYTES: usize = 2000;
 /// The numbers of values for which the log and the write buffers have memory.
@@ -153,9 +153,14 @@ fn requests_are_refused_while_over_5000_committed_entries_wait() {
 
 /// Returns a cluster that has just applied 20 entries of 10 kB, of which 13 fill a small log.
 fn start_with_burst(leader: usize, isolated: Option<usize>) -> Cluster {
-    let mut cluster = start(leader, |options| {
-        (options.raft.snapshot_count, options.raft.catchup_entries) = (10_000, 5000);
-    });
+    write_burst(start(leader, |options| options.raft = default_log_limits(options)), isolated)
+}
+
+fn default_log_limits(options: &Options) -> RaftOptions {
+    RaftOptions { snapshot_count: 10_000, catchup_entries: 5000, max_wals: 5, ..options.raft }
+}
+
+fn write_burst(mut cluster: Cluster, isolated: Option<usize>) -> Cluster {
     cluster.isolated = isolated;
     for _ in 0..20 {
         cluster.write(put(10_000));
@@ -176,6 +181,16 @@ fn entries_leave_the_memory_some_seconds_after_all_members_have_them() {
         wait_seconds(&mut cluster, 2);
         assert_eq!(entries_in_memory(&cluster), 13);
     }
+}
+
+#[test]
+fn entries_stay_in_memory_if_the_disk_keeps_few_segments() {
+    let few_segments = |options: &mut Options| {
+        options.raft = RaftOptions { max_wals: 3, ..default_log_limits(options) };
+    };
+    let mut cluster = write_burst(start(1, few_segments), None);
+    wait_seconds(&mut cluster, 10);
+    assert!(entries_in_memory(&cluster) > 20);
 }
 
 #[test]
