@@ -19,6 +19,9 @@ pub fn set_memory_collector(collect: fn()) {
 
 /// Makes the freed memory of this thread available to other threads and to the system. Does nothing
 /// unless the program has called [`set_memory_collector`].
+///
+/// Like any call that frees a page, it may also return what other threads have just freed to the
+/// system. That takes about 0.2 ms for each megabyte.
 pub fn collect_freed_memory() {
     if let Some(collect) = COLLECTOR.get() {
         collect();
