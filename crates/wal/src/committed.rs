@@ -29,7 +29,7 @@ pub struct Bookmark {
 /// A request for committed entries.
 #[derive(Debug, Clone)]
 pub struct CommittedRead {
-    /// The index before the first wanted entry; 0 for the whole log.
+    /// The index before the first wanted entry.
     pub after: u64,
     /// The size of the entries at which the read ends. It returns at least one.
     pub max_bytes: usize,
@@ -149,10 +149,6 @@ impl CommittedRead {
                 let walpb::Snapshot { index, term, .. } =
                     Message::decode(record.data).map_err(invalid)?;
                 let Some(at) = index.unwrap_or(0).checked_sub(self.after) else { return Ok(()) };
-                // The first record of a log stands for the entry 0.
-                if index == Some(0) && scan.entries.is_empty() {
-                    self.add_entry(scan, Entry { index, term, ..Entry::default() }, place);
-                }
                 let own = usize::try_from(at).ok().and_then(|at| scan.entries.get(at));
                 // A snapshot that is not of an entry of this log has replaced the log.
                 scan.has_gap |= own.is_none_or(|(own, _)| own.term != term);

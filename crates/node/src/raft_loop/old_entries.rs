@@ -267,12 +267,10 @@ impl RaftLoop {
         let Some(lag) = self.old_entries.members.get_mut(&job.to) else { return Ok(()) };
         lag.is_reading = false;
         let (transfer, to) = (&mut lag.transfer, MemberId(job.to.get()));
-        // A new member of a young cluster gets the whole log, as it would from memory.
-        let is_whole_log = job.read.after == 0 && self.old_entries.recent_after == 0;
         match result {
             _ if transfer.needs_snapshot => {}
             // The log of a member that was restored from a backup only seems to match.
-            Ok(Some(found)) if found.previous_term > INITIAL_TERM || is_whole_log => {
+            Ok(Some(found)) if found.previous_term > INITIAL_TERM => {
                 if transfer.bookmarks.is_empty() {
                     let text = "sending entries from the log on disk to a member that is behind";
                     tracing::info!("remote-peer-id" = %to, index = job.read.after, "{text}");

@@ -65,7 +65,6 @@ fn exactly_the_committed_entries_are_read_and_none_that_is_damaged() {
         for after in (1..commit).step_by(3) {
             assert_eq!(read_all(&disk, after, &terms) == commit, after >= first, "seed {seed}");
         }
-        assert_eq!(read_all(&disk, 0, &terms) == commit, first == 1, "seed {seed}");
         for name in segments(&disk).iter().rev() {
             disk.flip_any_bit(&dir().join(name)).unwrap();
             read_all(&disk, first, &terms);

@@ -56,10 +56,10 @@ fn memory_and_log_stay_bounded_while_a_member_is_down() {
 }
 
 #[test]
-fn members_shrink_after_a_burst_and_a_new_member_still_gets_the_log() {
+fn members_shrink_again_after_a_burst() {
     const MAX_GROWTH_BYTES: u64 = 10 << 20;
     let pintle = Server::pintle();
-    let mut cluster =
+    let cluster =
         Cluster::start_with_stable_leader("burst", &[&pintle; 3], &["--unsafe-no-fsync"]).unwrap();
     let before = resident_bytes(&cluster);
     std::thread::scope(|scope| {
@@ -80,10 +80,6 @@ fn members_shrink_after_a_burst_and_a_new_member_still_gets_the_log() {
         sizes.all(|(before, now)| now < before + MAX_GROWTH_BYTES).then_some(())
     });
     assert!(has_shrunk.is_some(), "resident {before:?}, then {:?}", resident_bytes(&cluster));
-
-    let added = cluster.add_member(&pintle, false).unwrap();
-    cluster.check_equal_hashes().unwrap();
-    assert!(!cluster.member(added).log().contains("applied snapshot"));
 }
 
 /// Overwrites a few keys many times, with compactions in between.
