@@ -3,12 +3,11 @@
 //!
 //! The guarantee: while all members are connected and current, an entry leaves the memory about
 //! [`KEEP_TIME`] after it was applied and synced, unless it is at the end of the log. No entry is
-//! dropped for its age while a member is away.
+//! dropped for its age while a member is away, or if the options keep it from being sent from disk.
 //!
-//! A new member gets these entries from the disk (`old_entries`). So does a member that was behind
-//! under another leader, since a follower cannot see how far the others have come. Therefore
-//! nothing is dropped if `--max-wals` keeps too little of the log. A member that returns with older
-//! files than it has had may get a snapshot instead.
+//! A follower cannot see how far another follower has come. If it becomes the leader of one that is
+//! further behind, it sends these entries from its disk (`old_entries`). A new member gets a
+//! snapshot, and so may one that returns with an older copy of its data directory.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,7 +28,8 @@ pub(super) type ReplicatedIndexes = VecDeque<(Duration, LogIndex)>;
 impl RaftLoop {
     /// Drops the entries that have become old enough. Call it with each tick.
     pub(super) fn drop_unneeded_entries(&mut self) -> Result<(), Fatal> {
-        if (1..RECENT_SEGMENTS).contains(&self.parts.snapshots.max_wals) {
+        let keeps_few_segments = (1..RECENT_SEGMENTS).contains(&self.parts.snapshots.max_wals);
+        if keeps_few_segments || self.options.catch_up_log_bytes == Some(0) {
             return Ok(());
         }
         let Some(replicated) = self.replicated_index() else {

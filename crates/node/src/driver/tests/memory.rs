@@ -157,7 +157,13 @@ fn start_with_burst(leader: usize, isolated: Option<usize>) -> Cluster {
 }
 
 fn default_log_limits(options: &Options) -> RaftOptions {
-    RaftOptions { snapshot_count: 10_000, catchup_entries: 5000, max_wals: 5, ..options.raft }
+    RaftOptions {
+        snapshot_count: 10_000,
+        catchup_entries: 5000,
+        catch_up_log_bytes: None,
+        max_wals: 5,
+        ..options.raft
+    }
 }
 
 fn write_burst(mut cluster: Cluster, isolated: Option<usize>) -> Cluster {
@@ -184,13 +190,18 @@ fn entries_leave_the_memory_some_seconds_after_all_members_have_them() {
 }
 
 #[test]
-fn entries_stay_in_memory_if_the_disk_keeps_few_segments() {
+fn entries_stay_in_memory_if_they_could_not_be_sent_from_the_disk() {
     let few_segments = |options: &mut Options| {
         options.raft = RaftOptions { max_wals: 3, ..default_log_limits(options) };
     };
-    let mut cluster = write_burst(start(1, few_segments), None);
-    wait_seconds(&mut cluster, 10);
-    assert!(entries_in_memory(&cluster) > 20);
+    let no_reads = |options: &mut Options| {
+        options.raft = RaftOptions { catch_up_log_bytes: Some(0), ..default_log_limits(options) };
+    };
+    for configure in [few_segments, no_reads] {
+        let mut cluster = write_burst(start(1, configure), None);
+        wait_seconds(&mut cluster, 10);
+        assert!(entries_in_memory(&cluster) > 20);
+    }
 }
 
 #[test]
