@@ -72,15 +72,12 @@ impl Driver {
         // The reads of a step have no timeout: it cannot go on without them.
         let timeout = self.context.limits.disk_read_timeout;
         while pintle_env::with_read_timeout(timeout, || runtime.block_on(&mut is_step_next)) {
-            let has_input_left = self.step_if_free(|step| {
+            self.step_if_free(|step| {
                 let (runtime, since) = (Arc::clone(runtime), self.context.now());
                 *self.inline_step.lock() = Some(LeftRuntime { runtime, since, takeover: None });
                 step();
                 *self.inline_step.lock() = None;
             });
-            if has_input_left {
-                self.context.wake();
-            }
         }
         REQUEST.take();
     }

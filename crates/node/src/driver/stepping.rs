@@ -95,20 +95,16 @@ impl Driver {
 
     /// Runs a step on this thread, unless another thread is running one. That one checks the queue
     /// after it has unlocked the raft loop. `run` is called with the lock held, and calls the step.
-    ///
-    /// Returns whether input is left. The caller must then run a step, or wake the raft thread.
-    #[must_use]
-    pub(super) fn step_if_free(&self, run: impl FnOnce(&mut dyn FnMut())) -> bool {
-        let Ok(mut raft_loop) = self.raft_loop.try_lock() else { return false };
+    pub(super) fn step_if_free(&self, run: impl FnOnce(&mut dyn FnMut())) {
+        let Ok(mut raft_loop) = self.raft_loop.try_lock() else { return };
         run(&mut || self.step(&mut raft_loop, &mut Input::default()));
         let is_due_earlier =
             nanos(raft_loop.wake_at()) < self.wake_at_nanos.load(Ordering::Relaxed);
         drop(raft_loop);
-        if is_due_earlier {
+        // Threads that found the raft loop locked have left their input to this one.
+        if is_due_earlier || self.queue.len() > 0 {
             self.context.wake();
         }
-        // Threads that found the raft loop locked have left their input to this one.
-        self.queue.len() > 0
     }
 
     /// Runs a step on the raft thread. Returns the time of the next one that is due without input.
@@ -122,17 +118,10 @@ impl Driver {
 
     /// Has the queued input processed: on this thread if steps are short, else on the raft thread.
     pub(crate) fn step_or_wake(&self) {
-        let are_steps_short = || self.step_micros.load(Ordering::Relaxed) <= INLINE_MICROS;
-        let mut has_input = true;
-        if are_steps_short() {
-            has_input = self.step_if_free(|step| step());
-        }
-        // The end of a sync and an acknowledgement often arrive together.
-        if has_input && are_steps_short() && self.queue.len() <= INLINE_LIMIT {
-            has_input = self.step_if_free(|step| step());
-        }
-        if has_input {
+        if self.step_micros.load(Ordering::Relaxed) > INLINE_MICROS {
             self.context.wake();
+        } else {
+            self.step_if_free(|step| step());
         }
     }
 }
