@@ -269,7 +269,8 @@ impl RaftLoop {
         let (transfer, to) = (&mut lag.transfer, MemberId(job.to.get()));
         match result {
             _ if transfer.needs_snapshot => {}
-            // The log of a member that was restored from a backup only seems to match.
+            // The log of a member that was restored from a backup only seems to match. And a new
+            // member must not replay the additions of learners (`has_learner_additions`).
             Ok(Some(found)) if found.previous_term > INITIAL_TERM => {
                 if transfer.bookmarks.is_empty() {
                     let text = "sending entries from the log on disk to a member that is behind";

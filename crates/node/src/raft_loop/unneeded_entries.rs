@@ -2,12 +2,12 @@
 //! store has in memory too.
 //!
 //! The guarantee: while all members are connected and current, an entry leaves the memory about
-//! [`KEEP_TIME`] after it was applied and synced, unless it is at the end of the log. No entry is
-//! dropped for its age while a member is away, or if the options keep it from being sent from disk.
+//! [`KEEP_TIME`] after it was applied and synced, unless it is at the end of the log. Entries stay
+//! in memory while a member is away, or if the options prevent sending them from the disk.
 //!
 //! A follower cannot see how far another follower has come. If it becomes the leader of one that is
-//! further behind, it sends these entries from its disk (`old_entries`). A new member gets a
-//! snapshot, and so may one that returns with an older copy of its data directory.
+//! further behind, it sends these entries from its disk (`old_entries`). A member that is added
+//! later gets a snapshot, and so may one that returns with an older copy of its data directory.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -44,8 +44,8 @@ impl RaftLoop {
             last_unneeded = Some(index.min(replicated));
         }
         let Some(last_unneeded) = last_unneeded else { return Ok(()) };
-        // A member that returns compares its last request with the leader's (`history`). So a small
-        // log stays, together with the entry before it, which may be that request.
+        // A member that returns compares its last request with the leader's (`history`). So the
+        // last `SMALL_LOG_BYTES` stay, and one entry before them, which may be that request.
         let storage = self.parts.raft.storage();
         let max_bytes = memory_after(storage, last_unneeded) + SMALL_LOG_BYTES;
         let first_kept = last_entry_to_drop(storage, last_unneeded.next(), max_bytes);

@@ -59,7 +59,7 @@ fn memory_and_log_stay_bounded_while_a_member_is_down() {
 fn members_shrink_again_after_a_burst() {
     const MAX_GROWTH_BYTES: u64 = 10 << 20;
     let pintle = Server::pintle();
-    let cluster =
+    let mut cluster =
         Cluster::start_with_stable_leader("burst", &[&pintle; 3], &["--unsafe-no-fsync"]).unwrap();
     let before = resident_bytes(&cluster);
     std::thread::scope(|scope| {
@@ -80,6 +80,11 @@ fn members_shrink_again_after_a_burst() {
         sizes.all(|(before, now)| now < before + MAX_GROWTH_BYTES).then_some(())
     });
     assert!(has_shrunk.is_some(), "resident {before:?}, then {:?}", resident_bytes(&cluster));
+
+    // The start of the log is only on the disk now, where no leader sees additions of learners.
+    let added = cluster.add_member(&pintle, false).unwrap();
+    cluster.check_equal_hashes().unwrap();
+    assert!(cluster.member(added).log().contains("applied snapshot"));
 }
 
 /// Overwrites a few keys many times, with compactions in between.
