@@ -9,6 +9,7 @@ mod on_request;
 mod owners;
 mod restores;
 mod undelete;
+mod upgrade;
 
 use std::path::Path;
 use std::process::Command;

@@ -12,6 +12,7 @@ mod own_authority;
 mod patroni;
 mod second_year;
 mod secure_cluster;
+mod upgrade;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

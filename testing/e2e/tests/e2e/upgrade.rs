@@ -1,16 +1,24 @@
 //! A cluster switches between two builds of pintle: an older one, or one for another machine.
 //!
-//! `TESTING.md` has the commands.
+//! `backups/upgrade.rs` and `guides/upgrade.rs` do the same for a backup and a folder of `init`,
+//! so the filter `upgrade::` selects all three. `TESTING.md` has the commands.
 
 use pintle_e2e::{Cluster, Server};
 
 use crate::cluster::load::Load;
 
+/// Returns the build in `PINTLE_OTHER_BIN`.
+pub(crate) fn other_build() -> Server {
+    let path = std::env::var_os("PINTLE_OTHER_BIN").expect("PINTLE_OTHER_BIN is set");
+    let path = pintle_e2e::workspace_root().join(path);
+    assert!(path.is_file(), "PINTLE_OTHER_BIN names {}, which is no file", path.display());
+    Server { name: "other-pintle", path }
+}
+
 #[test]
 #[ignore = "long run: needs another build of pintle in PINTLE_OTHER_BIN"]
 fn members_switch_to_this_build_and_back_under_load() {
-    let path = std::env::var_os("PINTLE_OTHER_BIN").expect("PINTLE_OTHER_BIN is set").into();
-    let (new, other) = (Server::pintle(), Server { name: "other-pintle", path });
+    let (new, other) = (Server::pintle(), other_build());
     // Members that were away get a snapshot from the other build. The last name is a former one.
     let flags = [
         "--snapshot-count=100",

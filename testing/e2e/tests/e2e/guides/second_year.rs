@@ -7,7 +7,7 @@ use super::secure_cluster::{QUICK_CHANGES, restart_members, start_folder, start_
 const FUNCTIONS: &str =
     concat!(". '", env!("CARGO_MANIFEST_DIR"), "/tests/e2e/guides/second_year.sh'\n");
 
-fn run(admin: &Host, script: &str) -> String {
+pub(super) fn run(admin: &Host, script: &str) -> String {
     admin.run(&format!("{FUNCTIONS}set -x\n{script}"))
 }
 
