@@ -22,6 +22,22 @@ install_release() {
     --set "$@"
 }
 
+# Creates the key and the volume for backups, and prints the values that use them.
+prepare_backups() {
+  kubectl create secret generic backup-key --from-literal="backup.key=$(openssl rand -hex 32)" >&2
+  kubectl create -f - >&2 <<END
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: { name: backups }
+spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } }
+END
+  cat <<END
+backup: { urls: ['file:///backups/etcd'], keySecret: backup-key }
+extraVolumes: [{ name: backups, persistentVolumeClaim: { claimName: backups } }]
+extraVolumeMounts: [{ name: backups, mountPath: /backups }]
+END
+}
+
 # upgrade VALUES [FLAG...]
 upgrade() { helm upgrade "$release" packaging/helm/pintle --reuse-values --set "$@"; }
 

@@ -3,18 +3,8 @@
 start_node_for_chart
 
 step 'install with backups'
-kubectl create secret generic backup-key --from-literal="backup.key=$(openssl rand -hex 32)"
-kubectl create -f - <<END
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: { name: backups }
-spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } }
-END
-install_release disasterRecovery.enabled=true --values - <<END
-backup: { urls: ['file:///backups/etcd'], keySecret: backup-key }
-extraVolumes: [{ name: backups, persistentVolumeClaim: { claimName: backups } }]
-extraVolumeMounts: [{ name: backups, mountPath: /backups }]
-END
+prepare_backups >backups.yaml
+install_release disasterRecovery.enabled=true --values backups.yaml
 wait_for_voters 3
 start_release_writer http
 upgrade backup.initialUrl=file:///backups/etcd
