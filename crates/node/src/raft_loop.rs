@@ -7,7 +7,7 @@
 //! `apply`, `apply_ahead`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`,
 //! `failover`, `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`,
 //! `install_snapshot`, `lost_log`, `lost_position`, `history`, `history_marker`, `held_forwarded`,
-//! `unneeded_entries`, `v2`, `serving_learner`.
+//! `publications`, `unneeded_entries`, `v2`, `serving_learner`.
 
 mod apply;
 mod apply_ahead;
@@ -33,6 +33,7 @@ mod old_entries;
 mod outbox;
 mod proposals;
 mod propose;
+mod publications;
 pub(crate) mod queue;
 mod read_index;
 mod serving_learner;
@@ -335,6 +336,7 @@ impl RaftLoop {
             return Err(Fatal::Removed);
         }
         self.advance_time()?;
+        self.release_publications();
         self.propose_held();
         self.batch.proposals.append(&mut input.proposals);
         let has_proposed = self.propose_batch();

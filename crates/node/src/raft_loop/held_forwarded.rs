@@ -39,14 +39,26 @@ impl HeldForwarded {
         }
     }
 
-    /// Removes all messages, and returns those that are not too old.
-    pub(super) fn take(&mut self, now: Duration) -> Vec<Message<Payload>> {
+    /// Removes and returns the messages that are due and not too old.
+    pub(super) fn take_if(
+        &mut self,
+        now: Duration,
+        is_due: impl Fn(&Message<Payload>) -> bool,
+    ) -> Vec<Message<Payload>> {
+        let mut due = Vec::new();
         self.bytes = 0;
-        self.messages
-            .drain(..)
-            .filter(|(until, _)| now < *until)
-            .map(|(_, message)| message)
-            .collect()
+        for (until, message) in std::mem::take(&mut self.messages) {
+            if now >= until {
+                continue;
+            }
+            if is_due(&message) {
+                due.push(message);
+            } else {
+                self.bytes += memory(&message);
+                self.messages.push_back((until, message));
+            }
+        }
+        due
     }
 
     fn drop_outdated(&mut self, now: Duration) {

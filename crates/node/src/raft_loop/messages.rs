@@ -91,6 +91,10 @@ impl RaftLoop {
         if views.members.is_removed(pintle_state::MemberId(message.from.get())) {
             return;
         }
+        if self.is_early_publication(&message) {
+            let max_age = self.context.limits.request_timeout;
+            return self.proposals.publications().push(self.now, max_age, message);
+        }
         if let Body::Propose { entries } = &message.body {
             // A request must not be proposed long after its client has got a timeout.
             if !self.accepts_proposals() {

@@ -111,7 +111,7 @@ impl RaftLoop {
             return false;
         }
         if has_forwarded {
-            for message in self.proposals.forwarded().take(self.now) {
+            for message in self.proposals.forwarded().take_if(self.now, |_| true) {
                 // A refused message is lost, which raft allows for any message.
                 let _ = self.parts.raft.step(message);
             }

@@ -1,12 +1,17 @@
-//! Checks the guarantee of `raft_loop/catch_up.rs`, and that a stalled member takes no snapshot.
+//! Checks the guarantees of `raft_loop/catch_up.rs` and `raft_loop/publications.rs`, and that a
+//! stalled member takes no snapshot.
 
 use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use pintle_proto::raftpb;
+use pintle_state::{MemberId, Version};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
 use super::cluster::{Cluster, TESTED};
 use crate::raft_loop::AppliedRequest;
 use crate::raft_loop::queue::Proposal;
+use crate::wire::version_compat;
 use crate::{Error, Node};
 
 /// Queues a put at the tested member.
@@ -114,4 +119,69 @@ fn put_between_snapshots(is_stalled: bool) -> Result<(), Error> {
 #[test]
 fn a_write_during_a_transfer_that_fails_stays_out_of_the_next_snapshot() {
     assert_eq!([false, true].map(put_between_snapshots), [Ok(()), Ok(())]);
+}
+
+/// Gives the leader the first request of a starting etcd, which does not wait until it is current.
+fn publish_as_etcd(cluster: &mut Cluster, minor_version: u64) {
+    let member_id = cluster.members[TESTED].node.member_id();
+    let member_attributes = Some(Attributes { name: "started".into(), client_urls: Vec::new() });
+    let set = Box::new(ClusterMemberAttrSetRequest { member_id, member_attributes });
+    let request = InternalRaftRequest { cluster_member_attr_set: Some(set), ..Default::default() };
+    let data = version_compat::encode(&request, || Some(Version::new(3, minor_version))).unwrap();
+    let leader = cluster.leader();
+    let message = raftpb::Message {
+        r#type: Some(raftpb::MessageType::MsgProp as i32),
+        from: Some(member_id),
+        to: Some(leader.member_id()),
+        entries: vec![raftpb::Entry { data: Some(data), ..Default::default() }],
+        ..Default::default()
+    };
+    leader.peer_events().deliver([message]).unwrap();
+}
+
+fn is_published(cluster: &Cluster) -> bool {
+    let id = MemberId(cluster.members[TESTED].node.member_id());
+    let members = cluster.members[1].node.driver.views().members.list();
+    members.iter().any(|member| member.id == id && member.name == "started")
+}
+
+/// Returns a cluster whose leader knows that the tested member has missed these puts.
+fn miss_puts_noticed(count: usize) -> Cluster {
+    let mut cluster = miss_puts(1, false, count);
+    cluster.leader().peer_events().report_unreachable(cluster.members[TESTED].node.member_id());
+    cluster
+}
+
+#[test]
+fn the_first_request_of_a_starting_etcd_stays_out_of_its_snapshot() {
+    for minor_version in [4, 7] {
+        let mut cluster = miss_puts_noticed(10);
+        publish_as_etcd(&mut cluster, minor_version);
+        (cluster.isolated, cluster.keeps_snapshot) = (None, true);
+        cluster.settle();
+        let (message, db) = cluster.kept_snapshot.take().unwrap();
+        assert!(!is_published(&cluster), "3.{minor_version}");
+
+        cluster.members[TESTED].install(&message, &db);
+        cluster.report_snapshot(message.to(), true);
+        cluster.settle();
+        assert!(is_published(&cluster), "3.{minor_version}");
+    }
+}
+
+#[test]
+fn the_first_request_of_a_starting_etcd_outlasts_its_leader_but_not_its_timeout() {
+    for (ticks, next_leader, is_expected) in [(1, 1, true), (1, 2, true), (200, 1, false)] {
+        let mut cluster = miss_puts_noticed(1);
+        publish_as_etcd(&mut cluster, 7);
+        (0..ticks).for_each(|_| cluster.tick());
+        // A forwarded request still names its first sender, so the isolation would drop it.
+        cluster.delayed_proposals = Some(Default::default());
+        cluster.make_leader(next_leader);
+        let forwarded = cluster.delayed_proposals.take().unwrap().into_inner().unwrap();
+        cluster.leader().peer_events().deliver(forwarded).unwrap();
+        cluster.isolated = None;
+        cluster.settle();
+        assert_eq!(is_published(&cluster), is_expected, "{ticks} ticks, leader {next_leader}");
+    }
 }

@@ -137,8 +137,6 @@ fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
     cluster.add_flag(leader, "--snapshot-catchup-entries=10");
     // This member writes no snapshots itself, so any that it has was received.
     cluster.add_flag(wiped, "--snapshot-count=1000000");
-    // If a snapshot overtakes its first proposal, etcd waits for two election timeouts.
-    cluster.add_flag(wiped, FLAGS[1]);
     cluster.stop(leader).unwrap();
     cluster.restart(leader).unwrap();
     cluster.move_leader(leader).unwrap();
@@ -157,6 +155,8 @@ fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
         load.finish(&cluster).check(what);
         assert_eq!(cluster.leader(), Some(leader));
         assert!(newest_snapshot(&cluster, wiped).is_some(), "no snapshot was received");
+        let log = cluster.member(wiped).log();
+        assert!(!log.contains("failed to publish"), "its first request was in the snapshot");
         assert_eq!(
             cluster.list_members_of(wiped).unwrap(),
             cluster.list_members_of(leader).unwrap()
