@@ -26,6 +26,8 @@ pub(crate) struct LogMemory {
     pub(crate) ahead_bytes: u64,
     /// See [`Options::stalled_log_memory_bytes`].
     pub(crate) stalled_bytes: u64,
+    /// See [`Options::log_tail_bytes`].
+    pub(crate) tail_bytes: u64,
 }
 
 impl LogMemory {
@@ -37,6 +39,7 @@ impl LogMemory {
             kept_bytes: total_bytes / 4,
             ahead_bytes: (total_bytes / 8).min(MAX_AHEAD_BYTES),
             stalled_bytes: options.stalled_log_memory_bytes,
+            tail_bytes: options.log_tail_bytes,
         }
     }
 }

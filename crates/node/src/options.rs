@@ -61,6 +61,8 @@ pub struct Options {
     pub log_memory_bytes: u64,
     /// The same for a member whose db file is stalled.
     pub stalled_log_memory_bytes: u64,
+    /// The memory for the last log entries, which stay although all members have them.
+    pub log_tail_bytes: u64,
     /// Bytes of memory for applied changes that are not in the db file yet.
     pub write_buffer_bytes: usize,
     /// Bytes of memory for events that wait for slow watchers.
@@ -182,6 +184,7 @@ impl Options {
             page_cache_bytes: 12 << 20,
             log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
             stalled_log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
+            log_tail_bytes: 128 << 10,
             write_buffer_bytes: Self::MAX_WRITE_BUFFER_BYTES,
             watch_memory_bytes: Self::MAX_WATCH_MEMORY_BYTES,
             simple_token_ttl: Some(Duration::from_secs(300)),

@@ -84,7 +84,7 @@ pub use propose::no_op_request;
 pub(crate) use propose::no_space_alarm_request;
 use read_index::PendingReads;
 use serving_learner::AgeCheck;
-use unneeded_entries::ReplicatedIndexes;
+use unneeded_entries::UnneededEntries;
 
 /// Ticks in which a starting member receives a message of the leader, if there is one.
 const TICKS_TO_HEAR: u32 = 3;
@@ -197,7 +197,7 @@ pub(crate) struct RaftLoop {
     held_answers: HeldAnswers,
     backlog: Backlog,
     old_entries: OldEntries,
-    replicated_indexes: ReplicatedIndexes,
+    unneeded_entries: UnneededEntries,
     /// Whether steps write and sync the log, instead of leaving that to a thread.
     sync_inline: bool,
     election: Election,
@@ -264,7 +264,7 @@ impl RaftLoop {
             pending_applies: PendingApplies::default(),
             held_answers: HeldAnswers::default(),
             backlog: Backlog::default(),
-            replicated_indexes: ReplicatedIndexes::default(),
+            unneeded_entries: UnneededEntries::default(),
             sync_inline: true,
             election: Election::new(now),
             has_leader_timed_out: false,

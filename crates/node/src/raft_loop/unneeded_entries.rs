@@ -17,13 +17,17 @@ use pintle_raft::{LogIndex, StateRole, Storage as _};
 use super::RaftLoop;
 use super::old_entries::RECENT_SEGMENTS;
 use crate::Fatal;
-use crate::log_memory::{SMALL_LOG_BYTES, last_entry_to_drop, memory_after};
+use crate::log_memory::{last_entry_to_drop, memory_after};
 
 /// A little more than the five seconds after which a silent member counts as away by default.
 const KEEP_TIME: Duration = Duration::from_secs(6);
 
-/// The time of each recent tick, and the last entry that no member was known to lack then.
-pub(super) type ReplicatedIndexes = VecDeque<(Duration, LogIndex)>;
+#[derive(Debug, Default)]
+pub(super) struct UnneededEntries {
+    /// The time of each recent tick, and the last entry that no member was known to lack then.
+    replicated: VecDeque<(Duration, LogIndex)>,
+    has_dropped: bool,
+}
 
 impl RaftLoop {
     /// Drops the entries that have become old enough. Call it with each tick.
@@ -33,26 +37,31 @@ impl RaftLoop {
             return Ok(());
         }
         let Some(replicated) = self.replicated_index() else {
-            self.replicated_indexes.clear();
+            self.unneeded_entries.replicated.clear();
             return Ok(());
         };
-        self.replicated_indexes.push_back((self.now, replicated));
+        self.unneeded_entries.replicated.push_back((self.now, replicated));
         let mut last_unneeded = None;
         while let Some((_, index)) =
-            self.replicated_indexes.pop_front_if(|(at, _)| *at + KEEP_TIME <= self.now)
+            self.unneeded_entries.replicated.pop_front_if(|(at, _)| *at + KEEP_TIME <= self.now)
         {
             last_unneeded = Some(index.min(replicated));
         }
         let Some(last_unneeded) = last_unneeded else { return Ok(()) };
         // A member that returns compares its last request with the leader's (`history`). So the
-        // last `SMALL_LOG_BYTES` stay, and one entry before them, which may be that request.
+        // last `tail_bytes` stay, and one entry before them, which may be that request.
         let storage = self.parts.raft.storage();
-        let max_bytes = memory_after(storage, last_unneeded) + SMALL_LOG_BYTES;
+        let max_bytes = memory_after(storage, last_unneeded) + self.options.log_memory.tail_bytes;
         let first_kept = last_entry_to_drop(storage, last_unneeded.next(), max_bytes);
-        match first_kept.filter(|index| *index > storage.first_index()) {
-            Some(index) => self.drop_entries_to(index.prev()),
-            None => Ok(()),
-        }
+        let Some(first_kept) = first_kept.filter(|index| *index > storage.first_index()) else {
+            return Ok(());
+        };
+        self.unneeded_entries.has_dropped = true;
+        self.drop_entries_to(first_kept.prev())
+    }
+
+    pub(crate) fn has_dropped_unneeded_entries(&self) -> bool {
+        self.unneeded_entries.has_dropped
     }
 
     /// Returns the last durable entry that no member is known to lack; `None` if one is away.

@@ -33,6 +33,11 @@ impl Stepped {
         self.raft_loop.log_ids()
     }
 
+    /// Returns whether entries have left the memory because all members had them.
+    pub fn has_dropped_unneeded_entries(&self) -> bool {
+        self.raft_loop.has_dropped_unneeded_entries()
+    }
+
     /// Returns a log entry if it is in memory, even if raft's storage does not have it yet.
     pub fn entry(&self, index: u64) -> Option<raftpb::Entry> {
         self.raft_loop.log_entry(index)

@@ -38,6 +38,8 @@ cases! {
     EntriesFromDisk,
     /// Such a read fails.
     FailedLogRead,
+    /// A member has made such a read, and has dropped entries from memory for their age.
+    ReadAfterAging,
     /// A serving learner answers a write.
     LearnerAnswer,
     /// One that is cut off refuses it.

@@ -11,8 +11,13 @@ use super::event_queue::HostIndex;
 
 pub(super) fn set_options(options: &mut pintle_node::Options, random: &mut Random) {
     options.raft.catch_up_log_bytes = [None, Some(128 << 10), Some(1 << 30)][random.index(3)];
-    options.raft.catchup_entries = options.raft.catchup_entries.min(30);
     options.keys_per_step = random.index(4);
+    // Half of these members drop entries from memory for their age, the others for their number.
+    if options.keys_per_step < 2 {
+        (options.raft.max_wals, options.log_tail_bytes) = (5, 1 << 10);
+    } else {
+        options.raft.catchup_entries = options.raft.catchup_entries.min(30);
+    }
     options.compaction.scan = Some(false);
     // Half of these members have memory for only a few entries and changes.
     if options.keys_per_step % 2 == 1 {
@@ -38,7 +43,9 @@ impl Cluster {
         }
         let cases = &mut self.report.cases;
         cases.record_if(member.state().is_applying(), Case::LongApply);
-        cases.record_if(member.old_entries_read() > 0, Case::EntriesFromDisk);
+        let has_read = member.old_entries_read() > 0;
+        cases.record_if(has_read, Case::EntriesFromDisk);
+        cases.record_if(has_read && member.has_dropped_unneeded_entries(), Case::ReadAfterAging);
         let mut damaged = machine.disk.list(&dir).unwrap_or_default();
         damaged.retain(|name| name.contains("2-"));
         let bit = Random::new(machine.id).below(8 * 8000);

@@ -33,7 +33,8 @@ impl Cluster {
     /// Prepares a step of a member. Returns the number of its transfers for a priority so far.
     pub(super) fn begin_supervision(&self, host: HostIndex) -> u64 {
         let Some(member) = &self.hosts[host].member else { return 0 };
-        if member.raft().soft_state.role == StateRole::Leader {
+        let is_due = self.now() >= self.hosts[host].next_supervision;
+        if is_due || member.raft().soft_state.role == StateRole::Leader {
             self.update_connections(host);
         }
         member.priority_transfers()

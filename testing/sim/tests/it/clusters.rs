@@ -116,6 +116,12 @@ fn members_catch_up_although_a_read_of_old_entries_fails() {
 }
 
 #[test]
+fn members_catch_up_although_entries_leave_the_memory_for_their_age() {
+    let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
+    reach_cluster_case(0, Case::ReadAfterAging, |_| plan);
+}
+
+#[test]
 fn a_cluster_without_faults_keeps_its_leader() {
     let plan = ClusterPlan { scenario: Scenario::NoFaults, ..ClusterPlan::default() };
     run_plans(0..5, |_| plan);
