@@ -18,7 +18,10 @@ pub(crate) fn summary(cluster: &Cluster) -> Option<Vec<String>> {
     let Some(version) = cluster.version().filter(|version| *version > Version(3, 0)) else {
         let text = match pintles_where(cluster, |_, _| true) {
             Some(_) => "not decided until all members have started",
-            None => "unknown, because /metrics shows no cluster version here",
+            None => {
+                "unknown, because /metrics shows no cluster version here; check that each member \
+                 of pintle shows pintle_max_cluster_version at its --listen-metrics-urls"
+            }
         };
         return cluster
             .answering()
