@@ -336,7 +336,6 @@ impl RaftLoop {
             return Err(Fatal::Removed);
         }
         self.advance_time()?;
-        self.release_publications();
         self.propose_held();
         self.batch.proposals.append(&mut input.proposals);
         let has_proposed = self.propose_batch();

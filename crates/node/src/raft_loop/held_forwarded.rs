@@ -39,26 +39,14 @@ impl HeldForwarded {
         }
     }
 
-    /// Removes and returns the messages that are due and not too old.
-    pub(super) fn take_if(
-        &mut self,
-        now: Duration,
-        is_due: impl Fn(&Message<Payload>) -> bool,
-    ) -> Vec<Message<Payload>> {
-        let mut due = Vec::new();
+    /// Removes all messages, and returns those that are not too old, each with the time left.
+    pub(super) fn take(&mut self, now: Duration) -> Vec<(Duration, Message<Payload>)> {
         self.bytes = 0;
-        for (until, message) in std::mem::take(&mut self.messages) {
-            if now >= until {
-                continue;
-            }
-            if is_due(&message) {
-                due.push(message);
-            } else {
-                self.bytes += memory(&message);
-                self.messages.push_back((until, message));
-            }
-        }
-        due
+        self.messages
+            .drain(..)
+            .filter(|(until, _)| now < *until)
+            .map(|(until, message)| (until.saturating_sub(now), message))
+            .collect()
     }
 
     fn drop_outdated(&mut self, now: Duration) {

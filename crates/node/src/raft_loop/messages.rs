@@ -41,6 +41,10 @@ impl OutgoingSnapshots {
         !self.waiting.is_empty() || !self.in_progress.is_empty() || !self.catching_up.is_empty()
     }
 
+    pub(super) fn is_sending_to(&self, id: NodeId) -> bool {
+        self.in_progress.contains(&id)
+    }
+
     /// Returns whether a snapshot waits for a commit of the db file that has not begun.
     pub(super) fn needs_commit(&self) -> bool {
         self.is_awaited() && self.sealed.is_none()
@@ -91,10 +95,6 @@ impl RaftLoop {
         if views.members.is_removed(pintle_state::MemberId(message.from.get())) {
             return;
         }
-        if self.is_early_publication(&message) {
-            let max_age = self.context.limits.request_timeout;
-            return self.proposals.publications().push(self.now, max_age, message);
-        }
         if let Body::Propose { entries } = &message.body {
             // A request must not be proposed long after its client has got a timeout.
             if !self.accepts_proposals() {
@@ -103,7 +103,7 @@ impl RaftLoop {
                 return self.proposals.forwarded().push(self.now, max_age, message);
             }
             let lacks_room = self.backlog_delays_forwarded() && !self.may_overtake_backlog(entries);
-            if lacks_room || self.awaits_successor() {
+            if lacks_room || self.awaits_successor() || self.is_early_publication(&message) {
                 let max_age = self.context.limits.request_timeout;
                 return self.proposals.forwarded().push(self.now, max_age, message);
             }

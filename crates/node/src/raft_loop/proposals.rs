@@ -41,8 +41,6 @@ pub(super) struct Proposals {
     /// Changes of the members that wait for a leader.
     held_changes: Vec<MemberChangeProposal>,
     held_forwarded: HeldForwarded,
-    /// The first requests of starting members, which wait until these have caught up.
-    held_publications: HeldForwarded,
     /// The time from which requests of earlier terms are in doubt.
     give_up_at: Option<Duration>,
     /// The pending requests whose fate is unknown, each with its error in case it is lost.
@@ -58,7 +56,6 @@ impl Proposals {
             held: Vec::new(),
             held_changes: Vec::new(),
             held_forwarded: HeldForwarded::new(options),
-            held_publications: HeldForwarded::new(options),
             give_up_at: None,
             in_doubt: BTreeMap::new(),
             marker: None,
@@ -117,10 +114,6 @@ impl Proposals {
 
     pub(super) fn forwarded(&mut self) -> &mut HeldForwarded {
         &mut self.held_forwarded
-    }
-
-    pub(super) fn publications(&mut self) -> &mut HeldForwarded {
-        &mut self.held_publications
     }
 
     /// Fails the held requests of callers. They were never proposed, so they have no effect.

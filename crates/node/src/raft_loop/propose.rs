@@ -100,7 +100,8 @@ impl RaftLoop {
         status.soft_state.leader.is_some() && status.transferee.is_none()
     }
 
-    /// Proposes the held requests if there is a leader that accepts them. Returns whether it has.
+    /// Proposes the held requests if there is a leader that accepts them. Returns whether it may
+    /// have proposed any.
     pub(super) fn propose_held(&mut self) -> bool {
         let has_proposals = self.proposals.holds_requests() && !self.must_callers_wait();
         let has_forwarded = !self.proposals.forwarded().is_empty()
@@ -111,9 +112,13 @@ impl RaftLoop {
             return false;
         }
         if has_forwarded {
-            for message in self.proposals.forwarded().take_if(self.now, |_| true) {
-                // A refused message is lost, which raft allows for any message.
-                let _ = self.parts.raft.step(message);
+            for (time_left, message) in self.proposals.forwarded().take(self.now) {
+                if self.is_early_publication(&message) {
+                    self.proposals.forwarded().push(self.now, time_left, message);
+                } else {
+                    // A refused message is lost, which raft allows for any message.
+                    let _ = self.parts.raft.step(message);
+                }
             }
         }
         let (changes, proposals) = self.proposals.take_held();

@@ -139,9 +139,9 @@ fn publish_as_etcd(cluster: &mut Cluster, minor_version: u64) {
     leader.peer_events().deliver([message]).unwrap();
 }
 
-fn is_published(cluster: &Cluster) -> bool {
+fn is_published(cluster: &Cluster, at: usize) -> bool {
     let id = MemberId(cluster.members[TESTED].node.member_id());
-    let members = cluster.members[1].node.driver.views().members.list();
+    let members = cluster.members[at].node.driver.views().members.list();
     members.iter().any(|member| member.id == id && member.name == "started")
 }
 
@@ -157,15 +157,17 @@ fn the_first_request_of_a_starting_etcd_stays_out_of_its_snapshot() {
     for minor_version in [4, 7] {
         let mut cluster = miss_puts_noticed(10);
         publish_as_etcd(&mut cluster, minor_version);
+        cluster.tick();
         (cluster.isolated, cluster.keeps_snapshot) = (None, true);
         cluster.settle();
         let (message, db) = cluster.kept_snapshot.take().unwrap();
-        assert!(!is_published(&cluster), "3.{minor_version}");
+        assert!(is_published(&cluster, 1), "the member has its name during the transfer");
 
         cluster.members[TESTED].install(&message, &db);
+        assert!(!is_published(&cluster, TESTED), "3.{minor_version}");
         cluster.report_snapshot(message.to(), true);
         cluster.settle();
-        assert!(is_published(&cluster), "3.{minor_version}");
+        assert!(is_published(&cluster, TESTED), "3.{minor_version}");
     }
 }
 
@@ -182,6 +184,6 @@ fn the_first_request_of_a_starting_etcd_outlasts_its_leader_but_not_its_timeout(
         cluster.leader().peer_events().deliver(forwarded).unwrap();
         cluster.isolated = None;
         cluster.settle();
-        assert_eq!(is_published(&cluster), is_expected, "{ticks} ticks, leader {next_leader}");
+        assert_eq!(is_published(&cluster, 1), is_expected, "{ticks} ticks, leader {next_leader}");
     }
 }
