@@ -38,7 +38,7 @@ cases! {
     EntriesFromDisk,
     /// Such a read fails.
     FailedLogRead,
-    /// A member has made such a read, and has dropped entries from memory for their age.
+    /// A member has made such a read, and has dropped entries from memory only for their age.
     ReadAfterAging,
     /// A serving learner answers a write.
     LearnerAnswer,

@@ -9,19 +9,22 @@ use super::Cluster;
 use super::cases::Case;
 use super::event_queue::HostIndex;
 
+const LITTLE_MEMORY_BYTES: u64 = 8 << 10;
+
 pub(super) fn set_options(options: &mut pintle_node::Options, random: &mut Random) {
     options.raft.catch_up_log_bytes = [None, Some(128 << 10), Some(1 << 30)][random.index(3)];
     options.keys_per_step = random.index(4);
     // Half of these members drop entries from memory for their age, the others for their number.
     if options.keys_per_step < 2 {
         (options.raft.max_wals, options.log_tail_bytes) = (5, 1 << 10);
+        options.raft.catchup_entries = 100_000;
     } else {
         options.raft.catchup_entries = options.raft.catchup_entries.min(30);
     }
     options.compaction.scan = Some(false);
     // Half of these members have memory for only a few entries and changes.
     if options.keys_per_step % 2 == 1 {
-        (options.log_memory_bytes, options.write_buffer_bytes) = (8 << 10, 2 << 10);
+        (options.log_memory_bytes, options.write_buffer_bytes) = (LITTLE_MEMORY_BYTES, 2 << 10);
     }
 }
 
@@ -45,7 +48,9 @@ impl Cluster {
         cases.record_if(member.state().is_applying(), Case::LongApply);
         let has_read = member.old_entries_read() > 0;
         cases.record_if(has_read, Case::EntriesFromDisk);
-        cases.record_if(has_read && member.has_dropped_unneeded_entries(), Case::ReadAfterAging);
+        let drops_only_for_age = machine.options.log_memory_bytes > LITTLE_MEMORY_BYTES
+            && member.has_dropped_unneeded_entries();
+        cases.record_if(has_read && drops_only_for_age, Case::ReadAfterAging);
         let mut damaged = machine.disk.list(&dir).unwrap_or_default();
         damaged.retain(|name| name.contains("2-"));
         let bit = Random::new(machine.id).below(8 * 8000);

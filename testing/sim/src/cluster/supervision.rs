@@ -33,6 +33,7 @@ impl Cluster {
     /// Prepares a step of a member. Returns the number of its transfers for a priority so far.
     pub(super) fn begin_supervision(&self, host: HostIndex) -> u64 {
         let Some(member) = &self.hosts[host].member else { return 0 };
+        // A follower needs its connections only for what it does with each tick.
         let is_due = self.now() >= self.hosts[host].next_supervision;
         if is_due || member.raft().soft_state.role == StateRole::Leader {
             self.update_connections(host);
