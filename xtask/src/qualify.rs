@@ -19,7 +19,8 @@ use crate::test::TestProcess;
 
 const CHECKS: &str = include_str!("qualify/checks.txt");
 const REPORT: &str = "testing/qualification.md";
-/// The check that builds the program for the others. Each work tree needs it.
+/// The check that installs the tools and builds the program for the others. Each run begins with
+/// it, because a work tree can have the program on a machine that lacks the tools.
 const INSTALL: &str = "install";
 /// Time limit of a check. A longer one must be split, because an interruption loses its work.
 const TIME_LIMIT: Duration = Duration::from_mins(100);
@@ -66,7 +67,7 @@ impl<'a> Qualification<'a> {
         for name in due.extract_if(.., |name| name != INSTALL && self.report.has_failed(name)) {
             eprintln!("== {name}: has failed, and runs again once the sources have changed");
         }
-        if !due.is_empty() && self.install()? {
+        if !due.is_empty() && self.run_check(INSTALL)? {
             for name in due.iter().filter(|name| *name != INSTALL) {
                 self.run_check(name)?;
             }
@@ -83,19 +84,6 @@ impl<'a> Qualification<'a> {
         let index =
             index.with_context(|| format!("unknown check {name}: choose from {known:?}"))?;
         Ok(self.scripts[index])
-    }
-
-    fn program(&self) -> PathBuf {
-        self.dir.join("bin/pintle")
-    }
-
-    /// Builds the program unless this work tree has it. Returns whether it is ready.
-    fn install(&mut self) -> anyhow::Result<bool> {
-        let has_passed = !self.report.open_checks.iter().any(|name| name == INSTALL);
-        if has_passed && self.program().exists() {
-            return Ok(true);
-        }
-        self.run_check(INSTALL)
     }
 
     /// Runs a check and records its result. Returns whether it has passed.
@@ -136,7 +124,8 @@ impl<'a> Qualification<'a> {
                 bash.env_remove(variable);
             }
         }
-        bash.env("SEED", self.report.seed.to_string()).env("PINTLE_BIN", self.program());
+        bash.env("SEED", self.report.seed.to_string()).env("RELEASE_DIR", &self.dir);
+        bash.env("PINTLE_BIN", self.dir.join("bin/pintle"));
         // As in `.ci/run`, whose build the later checks can then use.
         bash.env("CARGO_INCREMENTAL", "0");
         bash
@@ -248,6 +237,18 @@ mod tests {
 
     #[test]
     #[ignore = "needs git"]
+    fn a_later_run_in_the_same_work_tree_installs_lost_tools_again() {
+        let dir = repository();
+        let checks = "install:\ninstall -D /dev/null $PINTLE_BIN; touch target/tool\n\n\
+                      early:\nrm target/tool\n\nlate:\ntest -e target/tool";
+        let run = |names| Qualification::new(dir.path(), checks)?.run(names);
+        let early = ["early".to_owned()];
+        assert!(run(&early).is_err());
+        run(&[]).unwrap();
+    }
+
+    #[test]
+    #[ignore = "needs git"]
     fn all_files_but_the_documents_are_sources() {
         let dir = repository();
         for (change, is_source) in [
@@ -284,7 +285,11 @@ mod tests {
     #[ignore = "needs git"]
     fn the_checks_and_the_report_of_this_repository_can_be_read() {
         let dir = repository();
-        assert!(Qualification::new(dir.path(), CHECKS).unwrap().names.contains(&"soak"));
+        let qualification = Qualification::new(dir.path(), CHECKS).unwrap();
+        assert!(qualification.names.contains(&"soak"));
+        for script in qualification.scripts {
+            run_command(Command::new("bash").args(["-nc", script])).unwrap();
+        }
         assert!(read_report(&crate::repository_root().unwrap()).unwrap().is_some());
     }
 }
