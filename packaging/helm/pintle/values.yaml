@@ -20,6 +20,7 @@ commonAnnotations: {}
 extraDeploy: []
 
 image:
+  # With these two defaults, a published chart uses the image that was published with it.
   registry: ""
   repository: pintle
   # The variant with a shell. Default: the version of the program and "-shell".

@@ -104,8 +104,12 @@ annotations:
 {{- else if include "pintle.bitnamiTag" . -}}
 {{- $image = pick $image "repository" -}}
 {{- end -}}
-{{- with $registry }}{{ . }}/{{ end -}}
-{{- $image.repository -}}
+{{- $name := list $registry $image.repository | compact | join "/" -}}
+{{- /* A published chart has the address of its image in an annotation. */ -}}
+{{- if has $name (list "pintle" "docker.io/pintle") -}}
+{{- $name = index .Chart.Annotations "pintle/image" | default $name -}}
+{{- end -}}
+{{- $name -}}
 {{- with $image.digest }}@{{ . }}{{ else }}:{{ $image.tag | default (printf "%s-shell" .Chart.AppVersion) }}{{ end -}}
 {{- end -}}
 
