@@ -2,7 +2,7 @@
 //!
 //! The remaining steps run even if one fails, so that one run reports all problems.
 
-mod advisories;
+pub(crate) mod advisories;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

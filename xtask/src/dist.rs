@@ -6,28 +6,43 @@
 //!
 //!   components, system_files: what is in them ---> licenses, sbom
 //! ```
+//!
+//! `toolchain` makes the programs reproducible. `.github/workflows/release.yml` calls `release`,
+//! which checks and adds the chart and the notes, and then `publish`. Both take their addresses
+//! from `repository`.
 
 mod components;
 mod image;
 mod licenses;
 mod packages;
 mod program;
+mod publish;
+mod release;
+mod repository;
 mod sbom;
 mod system_files;
+#[cfg(test)]
+mod tests;
+mod toolchain;
 mod tree;
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, bail};
 
-use crate::command::output_of;
+use self::repository::Repository;
+use crate::command::{output_of, path_with_tools};
+
+/// The version of the workspace, for example `0.1.0`.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The arguments of the task.
 #[derive(Debug, Default)]
 pub(crate) struct Options {
-    /// The part to build, `packages` or `image`; `None` for everything.
+    /// `packages`, `image`, `release` or `publish`; `None` for packages and images.
     pub(crate) part: Option<String>,
     /// Existing programs to package.
     pub(crate) programs: Vec<PathBuf>,
@@ -88,16 +103,35 @@ impl Architecture {
     }
 }
 
-/// Builds packages and images, and writes their checksums.
+/// Runs the task.
 pub(crate) fn run(root: &Path, options: Options) -> anyhow::Result<()> {
-    let (with_packages, with_image) = match options.part.as_deref() {
-        None => (true, true),
-        Some("packages") => (true, false),
-        Some("image") => (false, true),
-        Some(other) => bail!("cannot build {other:?}: expected `packages`, `image` or nothing"),
-    };
-    let output = options.output.unwrap_or_else(|| root.join("target/dist"));
-    fs::create_dir_all(&output).with_context(|| format!("creating {}", output.display()))?;
+    let output = options.output.clone().unwrap_or_else(|| root.join("target/dist"));
+    let output = std::path::absolute(output)?;
+    let repository = || Repository::from_variables(|name| std::env::var(name).ok());
+    let selects_programs = !options.programs.is_empty() || !options.targets.is_empty();
+    match options.part.as_deref() {
+        None | Some("packages" | "image") => {
+            build(root, options, &output)?;
+            write_checksums(&output)
+        }
+        Some("release" | "publish") if selects_programs => {
+            bail!(
+                "a release has its own programs for all targets: leave out --program and --target"
+            )
+        }
+        Some("release") => release::run(root, &repository()?, &output),
+        Some("publish") => publish::run(&repository()?, &output, &path_with_tools(root)),
+        Some(other) => {
+            bail!("unknown part {other:?}: use packages, image, release, publish or none")
+        }
+    }
+}
+
+/// Builds packages, images or both. Returns the programs that they were built from.
+fn build(root: &Path, options: Options, output: &Path) -> anyhow::Result<Vec<Release>> {
+    let with_packages = options.part.as_deref() != Some("image");
+    let with_image = options.part.as_deref() != Some("packages");
+    fs::create_dir_all(output).with_context(|| format!("creating {}", output.display()))?;
     let output = fs::canonicalize(output)?;
     let mut releases = Vec::<Release>::new();
     for (program, is_linked_by_zig) in program::build_all(root, options.programs, options.targets)?
@@ -106,7 +140,7 @@ pub(crate) fn run(root: &Path, options: Options) -> anyhow::Result<()> {
         let program = fs::canonicalize(&program).with_context(read)?;
         let release = Release {
             root: root.to_owned(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: VERSION.to_owned(),
             architecture: program::architecture(&program)?,
             is_static: !image::is_dynamic(&fs::read(&program)?),
             is_linked_by_zig,
@@ -124,7 +158,7 @@ pub(crate) fn run(root: &Path, options: Options) -> anyhow::Result<()> {
     if with_image {
         image::build(&one_per_architecture(&releases, true))?;
     }
-    write_checksums(&output)
+    Ok(releases)
 }
 
 /// Returns a release for each architecture: if there are two, the one that is or is not static.
@@ -138,15 +172,22 @@ fn one_per_architecture(releases: &[Release], is_static: bool) -> Vec<&Release> 
 
 /// Writes `SHA256SUMS` for all other files in the directory.
 fn write_checksums(directory: &Path) -> anyhow::Result<()> {
+    let mut names = file_names(directory)?;
+    names.retain(|name| name != "SHA256SUMS");
+    let sums = output_of(Command::new("sha256sum").current_dir(directory).arg("--").args(names))?;
+    let path = directory.join("SHA256SUMS");
+    fs::write(&path, sums).with_context(|| format!("writing {}", path.display()))
+}
+
+/// Returns the sorted names of the files in a directory, without its subdirectories.
+fn file_names(directory: &Path) -> anyhow::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if entry.file_type()?.is_file() && entry.file_name() != "SHA256SUMS" {
+        if entry.file_type()?.is_file() {
             names.push(entry.file_name());
         }
     }
     names.sort();
-    let sums = output_of(Command::new("sha256sum").current_dir(directory).arg("--").args(names))?;
-    let path = directory.join("SHA256SUMS");
-    fs::write(&path, sums).with_context(|| format!("writing {}", path.display()))
+    Ok(names)
 }

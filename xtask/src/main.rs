@@ -41,6 +41,11 @@ usage: cargo xtask <task>
                       build the program for x86-64 and arm64, with glibc and static, and from it
                       packages and container images, by default in target/dist; or only from
                       existing programs and for some targets
+  dist release [--output DIR]
+                      check the tag, the compiler and the advisories, then build all files of a
+                      release and its notes; it publishes nothing
+  dist publish [--output DIR]
+                      push the images and the chart of that release, and create it on GitHub
 ";
 
 fn main() -> ExitCode {

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use crate::outcome::Outcome;
 
 /// Runs the check with a command for cargo-deny. It is skipped only if the database is unreachable.
-pub(super) fn check(mut cargo_deny: Command) -> anyhow::Result<Outcome> {
+pub(crate) fn check(mut cargo_deny: Command) -> anyhow::Result<Outcome> {
     let output = cargo_deny.args(["check", "advisories"]).output();
     let output = output.context("starting cargo-deny")?;
     let log = String::from_utf8_lossy(&output.stderr);

@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::Context as _;
 use serde_json::Value;
 
-use super::{Release, licenses, program};
+use super::{Release, licenses, toolchain};
 use crate::command::{cargo, output_of};
 
 /// A part of the program or of an image.
@@ -125,12 +125,11 @@ fn runtime_libraries(release: &Release) -> anyhow::Result<Vec<Component>> {
             ..Component::default()
         })
     };
-    let rustc = output_of(Command::new("rustc").arg("--version"))?;
-    let rust = rustc.split(' ').nth(1).context("rustc has printed no version")?;
+    let rust = toolchain::rust_version()?;
     let apache = release.root.join("LICENSE");
-    let mut libraries = vec![library("rust-std", rust, "MIT OR Apache-2.0", &apache)?];
+    let mut libraries = vec![library("rust-std", &rust, "MIT OR Apache-2.0", &apache)?];
     if release.is_linked_by_zig {
-        let zig = program::zig_directory(&release.root)?;
+        let zig = toolchain::zig_directory(&release.root)?;
         let version = output_of(Command::new(zig.join("zig")).arg("version"))?;
         // These are zig's copies, so they have its version.
         let parts = [

@@ -20,11 +20,12 @@ use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
 use self::archive::Image;
+pub(super) use self::archive::digest;
 pub(super) use self::elf::is_dynamic;
 use self::layer::Layer;
 use super::components::{self, Component};
 use super::program::architecture_of;
-use super::{Release, licenses, sbom, system_files, tree};
+use super::{Architecture, Release, licenses, sbom, system_files, tree};
 
 /// The unprivileged user, as in Bitnami's image. Its group is 0, which OpenShift gives all users.
 const USER: u32 = 1001;
@@ -258,8 +259,7 @@ fn find_busybox(release: &Release) -> anyhow::Result<Option<PathBuf>> {
             bail!("BUSYBOX={} is not a static program for x86-64 or arm64", path.display());
         }
     }
-    let unpacked =
-        release.root.join(format!("target/tools/busybox-{}", architecture.debian_name()));
+    let unpacked = busybox_directory(&release.root, architecture);
     let installed = [&unpacked, Path::new("/")]
         .map(|root| [root.join("bin/busybox"), root.join("usr/bin/busybox")]);
     for path in named.into_iter().chain(installed.concat()).filter(|path| path.exists()) {
@@ -269,6 +269,11 @@ fn find_busybox(release: &Release) -> anyhow::Result<Option<PathBuf>> {
         }
     }
     Ok(None)
+}
+
+/// Returns the directory in which `.ci/install` unpacks BusyBox.
+pub(super) fn busybox_directory(root: &Path, architecture: Architecture) -> PathBuf {
+    root.join(format!("target/tools/busybox-{}", architecture.debian_name()))
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {

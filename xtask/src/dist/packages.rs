@@ -23,12 +23,14 @@ pub(super) fn build(releases: &[Release], packaged: &[&Release]) -> anyhow::Resu
         }
         tree::write(release, &directory, &components)?;
         tree::write_help(native.unwrap_or(release), &directory)?;
+        // Without this, the umask would decide the modes of directories and generated files.
+        run_command(Command::new("chmod").args(["-R", "u=rwX,go=rX,a-st"]).arg(&directory))?;
         if packaged.iter().any(|other| other.name() == name) {
             for format in ["deb", "rpm"] {
                 run_nfpm(release, &directory, format, time)?;
             }
         }
-        write_tarball(output, &name, time)?;
+        write_archive(output, &name, "tar.gz", time)?;
         fs::remove_dir_all(&directory)?;
     }
     Ok(())
@@ -59,10 +61,17 @@ fn run_nfpm(release: &Release, tree: &Path, format: &str, time: i64) -> anyhow::
     run_command(&mut nfpm)
 }
 
-fn write_tarball(output: &Path, name: &str, time: i64) -> anyhow::Result<()> {
+/// Packs the directory `name` of `output` into a file beside it. The extension selects the
+/// compression.
+pub(super) fn write_archive(
+    output: &Path,
+    name: &str,
+    extension: &str,
+    time: i64,
+) -> anyhow::Result<()> {
     let mut tar = Command::new("tar");
-    tar.current_dir(output).args(["--create", "--gzip", "--sort=name", "--format=gnu"]);
+    tar.current_dir(output).args(["--create", "--auto-compress", "--sort=name", "--format=gnu"]);
     tar.args(["--owner=0", "--group=0", "--numeric-owner", &format!("--mtime=@{time}")]);
-    tar.arg(format!("--file={name}.tar.gz")).arg(name);
+    tar.arg(format!("--file={name}.{extension}")).arg(name);
     run_command(&mut tar)
 }

@@ -18,7 +18,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::{Context as _, bail};
 
 use super::components::Component;
-use super::{Release, licenses};
+use super::{Release, licenses, toolchain};
 use crate::command::{cargo, run_command};
 
 /// Files to copy, with their places.
@@ -57,10 +57,10 @@ const COMPLETIONS: [(&str, &str); 4] = [
     ("zsh", "share/zsh/site-functions/_pintle"),
 ];
 
-/// Returns the time of the release in seconds: `SOURCE_DATE_EPOCH`, or the time of the program.
+/// Returns the time of the release in seconds: that of the sources, or else that of the program.
 pub(super) fn time(release: &Release) -> anyhow::Result<i64> {
-    if let Ok(time) = std::env::var("SOURCE_DATE_EPOCH") {
-        return time.parse().with_context(|| format!("SOURCE_DATE_EPOCH is {time:?}"));
+    if let Some(time) = toolchain::source_time(&release.root)? {
+        return Ok(time);
     }
     let modified = fs::metadata(&release.program)?.modified()?;
     Ok(i64::try_from(modified.duration_since(UNIX_EPOCH)?.as_secs())?)

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use tar::Header;
 
@@ -73,6 +73,21 @@ pub(super) fn write(images: &[Image], path: &Path) -> anyhow::Result<()> {
     fs::write(&partial, archive.into_inner()?)
         .and_then(|()| fs::rename(&partial, path))
         .with_context(|| format!("write {}", path.display()))
+}
+
+/// Returns the digest that the image of an archive has in a registry, without `sha256:`.
+pub(in crate::dist) fn digest(path: &Path) -> anyhow::Result<String> {
+    let file = fs::File::open(path).with_context(|| format!("read {}", path.display()))?;
+    for entry in tar::Archive::new(file).entries_with_seek()? {
+        let entry = entry?;
+        if *entry.path_bytes() == *b"index.json" {
+            let index: Value = serde_json::from_reader(entry)?;
+            let digest = index["manifests"][0]["digest"].as_str();
+            let digest = digest.and_then(|digest| digest.strip_prefix("sha256:"));
+            return Ok(digest.context("the index has no digest")?.to_owned());
+        }
+    }
+    bail!("{} has no index.json", path.display())
 }
 
 impl Image {
