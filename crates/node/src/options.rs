@@ -154,6 +154,8 @@ impl Options {
     pub const BUSY_ENTRIES: u64 = 32;
     /// The value of [`Options::log_memory_bytes`] in a server with plenty of memory.
     pub const MAX_LOG_MEMORY_BYTES: u64 = 512 << 20;
+    /// The value of [`Options::log_tail_bytes`] in a server.
+    pub const LOG_TAIL_BYTES: u64 = 128 << 10;
     /// The value of [`Options::write_buffer_bytes`] in a server with plenty of memory.
     pub const MAX_WRITE_BUFFER_BYTES: usize = 256 << 20;
     /// The value of [`Options::watch_memory_bytes`] in a server with plenty of memory.
@@ -184,7 +186,7 @@ impl Options {
             page_cache_bytes: 12 << 20,
             log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
             stalled_log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
-            log_tail_bytes: 128 << 10,
+            log_tail_bytes: Self::LOG_TAIL_BYTES,
             write_buffer_bytes: Self::MAX_WRITE_BUFFER_BYTES,
             watch_memory_bytes: Self::MAX_WATCH_MEMORY_BYTES,
             simple_token_ttl: Some(Duration::from_secs(300)),

@@ -68,6 +68,7 @@ pub(crate) fn node_options(
         log_memory_bytes: config.memory.log_entries,
         // The alternative is that the whole cluster waits.
         stalled_log_memory_bytes: config.memory.limit.map_or(0, |limit| limit / 2),
+        log_tail_bytes: pintle_node::Options::LOG_TAIL_BYTES,
         write_buffer_bytes: to_usize(config.memory.write_buffers),
         watch_memory_bytes: to_usize(config.memory.watches),
         enable_v2: config.http.v2,
