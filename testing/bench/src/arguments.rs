@@ -16,6 +16,7 @@ use crate::options::{
     FailoverOptions, LeaderChange, LeaderFailure, LeasesOptions, LoadArguments, ReturnOptions,
     ScaleOptions, SteadyOptions, StopCondition, Target, Workload,
 };
+use crate::page::PageOptions;
 use crate::requests::{KEYS, MANY_KEYS};
 use crate::runaway::{Runaway, RunawayOptions};
 use crate::server::ServerFeatures;
@@ -69,6 +70,8 @@ struct Arguments {
     small_keys: Option<usize>,
     limits_mib: Option<Vec<usize>>,
     cores: Option<Vec<usize>>,
+    file: Option<PathBuf>,
+    sections: Option<Vec<String>>,
 }
 
 /// The options that a command accepts, and the function that creates it from them.
@@ -126,6 +129,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "limits" => (&["members", "limits", "cores", "dir"], limits),
         "large" => (&LARGE_OPTIONS, large),
         "runaway" => (&RUNAWAY_OPTIONS, runaway),
+        "page" => (&["file", "sections"], page),
         _ => bail!("unknown command {name}"),
     })
 }
@@ -190,6 +194,8 @@ impl Arguments {
                 self.servers.extend(runs);
             }
             "dir" => self.dir = Some(value.into()),
+            "file" => self.file = Some(value.into()),
+            "sections" => self.sections = Some(words(value)?),
             "log" => self.log = Some(value.into()),
             "members" => self.members = Some(number(value, 1..=MAX_PROCESSES)?),
             "rounds" => self.rounds = Some(number(value, 1..=MAX_COUNT)?),
@@ -221,10 +227,7 @@ impl Arguments {
             "change" => {
                 self.changes = Some(choices(value, &LeaderChange::ALL, LeaderChange::name)?)
             }
-            "endpoint" => {
-                let list = value.clone().string()?;
-                self.endpoints = Some(list.split(',').map(str::to_owned).collect());
-            }
+            "endpoint" => self.endpoints = Some(words(value)?),
             "pid" => {
                 let list = value.clone().string()?;
                 self.pids = list.split(',').map(str::parse).collect::<Result<_, _>>()?;
@@ -517,6 +520,25 @@ fn runaway(arguments: Arguments) -> anyhow::Result<Command> {
     }))
 }
 
+fn page(arguments: Arguments) -> anyhow::Result<Command> {
+    let ([(Some(_), pintle), (None, etcd)] | [(None, etcd), (Some(_), pintle)]) =
+        &arguments.servers[..]
+    else {
+        bail!("name one server with --pintle, and one with --etcd");
+    };
+    Ok(Command::Page(PageOptions {
+        file: arguments.file.unwrap_or_else(|| "docs/reference/benchmarks.md".into()),
+        pintle: pintle.clone(),
+        etcd: etcd.clone(),
+        sections: arguments.sections,
+    }))
+}
+
+/// Parses a comma-separated list.
+fn words(value: &OsString) -> anyhow::Result<Vec<String>> {
+    Ok(value.clone().string()?.split(',').map(str::to_owned).collect())
+}
+
 fn seconds(value: &OsString) -> anyhow::Result<f64> {
     let seconds: f64 = value.parse()?;
     if !(0.0..=86_400.0).contains(&seconds) {
@@ -591,6 +613,7 @@ mod tests {
             "compare --etcd e --members 3 --delay -1ms",
             "leases --etcd e --ttl 0",
             "limits --pintle p --cores 2,0",
+            "page --pintle p",
             "large --etcd e --objects 0",
             "large --etcd e --objects 10 --versions 11",
             "large --etcd e --value-size 2000000",

@@ -17,6 +17,7 @@
 //!  bench learners --pintle PATH                                measures the cost of learners
 //!  bench console --pintle PATH                                 measures the web console
 //!  bench limits --pintle PATH --etcd PATH                      measures memory in containers
+//!  bench page --pintle PATH --etcd PATH                        writes the page of benchmarks
 //!
 //!  compare --starts--> server <--h2-- load (one thread, closed loop) --> histogram, counts
 //!                        ^                                                    |
@@ -40,7 +41,7 @@
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
 //! `steady`, `scale`, `returning`, `calls`, `figures`, `large`, `learners`, `runaway`, `backups`,
-//! `console`, `limits`, `day`, `baseline`.
+//! `console`, `limits`, `day`, `baseline`, `page`.
 
 mod arguments;
 mod auth;
@@ -67,6 +68,7 @@ mod load;
 mod neighbours;
 mod options;
 mod paced;
+mod page;
 mod process;
 mod relay;
 mod report;
@@ -106,6 +108,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Bounded(options) => bounded::bounded(&options, &print)?,
         Command::Large(options) => large::large(&options, &print)?,
         Command::Limits(options) => limits::limits(&options, &print)?,
+        Command::Page(options) => page::page(&options, &print)?,
         Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),

@@ -7,6 +7,7 @@ use anyhow::Context;
 
 use crate::large::LargeOptions;
 use crate::limits::LimitsOptions;
+use crate::page::PageOptions;
 use crate::requests::{KEYS, MANY_KEYS, PAGE_SIZE};
 use crate::runaway::RunawayOptions;
 use crate::server::ServerFeatures;
@@ -139,6 +140,13 @@ bench limits [options]       print the peak memory of members in simulated conta
   --limits A,B               limits of memory in MiB, with 625 keys for each MiB (128,512,2048)
   --cores A,B                cores of the host (2,64,192)
 
+bench page [options]         run the commands above the tables of a page, and fill in the figures;
+                             draw the chart into an SVG file of the same name. If the page names
+                             another build or machine, all of its tables are emptied first
+  --pintle PATH, --etcd PATH the programs for $PINTLE and $ETCD in these commands
+  --file PATH                the page (docs/reference/benchmarks.md)
+  --sections A,B             sections to measure, such as one-member (all tables that lack figures)
+
 parts of large
   compaction                 compact old versions physically
   load                       send guarded updates, beside three watches with prev_kv and ten
@@ -205,6 +213,7 @@ pub(crate) enum Command {
     Day(DayOptions),
     Learners(SteadyOptions),
     Runaway(RunawayOptions),
+    Page(PageOptions),
 }
 
 /// The options of `bench day`.
