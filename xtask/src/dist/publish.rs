@@ -19,7 +19,7 @@ use crate::command::run_command;
 /// The signed record of origin, which the workflow copies into the output directory.
 pub(super) const PROVENANCE: &str = "provenance.sigstore.json";
 
-/// Publishes the files of `cargo xtask dist release`. `path` is the `PATH` with skopeo, Helm and gh.
+/// Publishes the files of `cargo xtask dist release`. `path` is a `PATH` with skopeo, Helm and gh.
 pub(super) fn run(repository: &Repository, output: &Path, path: &OsStr) -> anyhow::Result<()> {
     repository.check_may_publish()?;
     for name in [NOTES, PROVENANCE] {
