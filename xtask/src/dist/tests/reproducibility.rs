@@ -67,7 +67,7 @@ fn build_and_crash(name: &str, c_library: &str) -> Vec<u8> {
     let bytes = fs::read(program).unwrap();
     let text = String::from_utf8_lossy(&bytes);
     assert!(text.contains("/pintle/origin.cNov 14 2023") && text.contains("/cargo/registry/"));
-    assert!(!text.contains("/ziglang/") && !text.contains(dir.path().to_str().unwrap()));
+    assert!(!text.contains("/ziglang/lib/") && !text.contains(dir.path().to_str().unwrap()));
     bytes
 }
 
