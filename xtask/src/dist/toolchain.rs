@@ -98,6 +98,10 @@ pub(super) fn build_command(
         build.args(["--target", target]);
         // The start files of musl are a part of rustup's library. zig has its own.
         rust_flags += " -Clink-self-contained=no";
+        if target.starts_with("x86_64") {
+            // Rust asks for `-static-pie` on this architecture, which zig ignores.
+            rust_flags += " -Clink-arg=-pie";
+        }
     } else {
         build.args(["--target", &format!("{target}.{GLIBC}")]);
     }

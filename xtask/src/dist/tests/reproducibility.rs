@@ -65,6 +65,8 @@ fn build_and_crash(name: &str, c_library: &str) -> Vec<u8> {
     let backtrace = String::from_utf8_lossy(&output.stderr);
     assert!(backtrace.contains("function_with_a_name"), "{backtrace}");
     let bytes = fs::read(program).unwrap();
+    let is_position_independent = bytes[16] == 3;
+    assert!(is_position_independent || !cfg!(target_arch = "x86_64"));
     let text = String::from_utf8_lossy(&bytes);
     assert!(text.contains("/pintle/origin.cNov 14 2023") && text.contains("/cargo/registry/"));
     assert!(!text.contains("/ziglang/lib/") && !text.contains(dir.path().to_str().unwrap()));
