@@ -1,5 +1,7 @@
 //! The limits of the log entries in memory, which are the same at a start as while a member runs.
 
+use std::time::Duration;
+
 use pintle_raft::{LogIndex, MemStorage, Storage as _};
 
 use crate::Options;
@@ -28,6 +30,8 @@ pub(crate) struct LogMemory {
     pub(crate) stalled_bytes: u64,
     /// See [`Options::log_tail_bytes`].
     pub(crate) tail_bytes: u64,
+    /// See [`Options::log_keep_time`].
+    pub(crate) keep_time: Duration,
 }
 
 impl LogMemory {
@@ -40,6 +44,7 @@ impl LogMemory {
             ahead_bytes: (total_bytes / 8).min(MAX_AHEAD_BYTES),
             stalled_bytes: options.stalled_log_memory_bytes,
             tail_bytes: options.log_tail_bytes,
+            keep_time: options.log_keep_time,
         }
     }
 }

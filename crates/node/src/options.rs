@@ -63,6 +63,8 @@ pub struct Options {
     pub stalled_log_memory_bytes: u64,
     /// The memory for the last log entries, which stay although all members have them.
     pub log_tail_bytes: u64,
+    /// The time for which earlier entries stay in memory after all members have them.
+    pub log_keep_time: Duration,
     /// Bytes of memory for applied changes that are not in the db file yet.
     pub write_buffer_bytes: usize,
     /// Bytes of memory for events that wait for slow watchers.
@@ -156,6 +158,9 @@ impl Options {
     pub const MAX_LOG_MEMORY_BYTES: u64 = 512 << 20;
     /// The value of [`Options::log_tail_bytes`] in a server.
     pub const LOG_TAIL_BYTES: u64 = 128 << 10;
+    /// The value of [`Options::log_keep_time`] in a server. It is a little more than the five
+    /// seconds after which a silent member counts as away by default.
+    pub const LOG_KEEP_TIME: Duration = Duration::from_secs(6);
     /// The value of [`Options::write_buffer_bytes`] in a server with plenty of memory.
     pub const MAX_WRITE_BUFFER_BYTES: usize = 256 << 20;
     /// The value of [`Options::watch_memory_bytes`] in a server with plenty of memory.
@@ -187,6 +192,7 @@ impl Options {
             log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
             stalled_log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
             log_tail_bytes: Self::LOG_TAIL_BYTES,
+            log_keep_time: Self::LOG_KEEP_TIME,
             write_buffer_bytes: Self::MAX_WRITE_BUFFER_BYTES,
             watch_memory_bytes: Self::MAX_WATCH_MEMORY_BYTES,
             simple_token_ttl: Some(Duration::from_secs(300)),

@@ -69,6 +69,7 @@ pub(crate) fn node_options(
         // The alternative is that the whole cluster waits.
         stalled_log_memory_bytes: config.memory.limit.map_or(0, |limit| limit / 2),
         log_tail_bytes: pintle_node::Options::LOG_TAIL_BYTES,
+        log_keep_time: pintle_node::Options::LOG_KEEP_TIME,
         write_buffer_bytes: to_usize(config.memory.write_buffers),
         watch_memory_bytes: to_usize(config.memory.watches),
         enable_v2: config.http.v2,

@@ -2,7 +2,7 @@
 //! store has in memory too.
 //!
 //! The guarantee: while all members are connected and current, an entry leaves the memory about
-//! [`KEEP_TIME`] after it was applied and synced, unless it is at the end of the log. Entries stay
+//! six seconds after it was applied and synced, unless it is at the end of the log. Entries stay
 //! in memory while a member is away, or if the options prevent sending them from the disk.
 //!
 //! A follower cannot see how far another follower has come. If it becomes the leader of one that is
@@ -17,10 +17,7 @@ use pintle_raft::{LogIndex, StateRole, Storage as _};
 use super::RaftLoop;
 use super::old_entries::RECENT_SEGMENTS;
 use crate::Fatal;
-use crate::log_memory::{last_entry_to_drop, memory_after};
-
-/// A little more than the five seconds after which a silent member counts as away by default.
-const KEEP_TIME: Duration = Duration::from_secs(6);
+use crate::log_memory::{LogMemory, last_entry_to_drop, memory_after};
 
 #[derive(Debug, Default)]
 pub(super) struct UnneededEntries {
@@ -41,9 +38,10 @@ impl RaftLoop {
             return Ok(());
         };
         self.unneeded_entries.replicated.push_back((self.now, replicated));
+        let LogMemory { keep_time, tail_bytes, .. } = self.options.log_memory;
         let mut last_unneeded = None;
         while let Some((_, index)) =
-            self.unneeded_entries.replicated.pop_front_if(|(at, _)| *at + KEEP_TIME <= self.now)
+            self.unneeded_entries.replicated.pop_front_if(|(at, _)| *at + keep_time <= self.now)
         {
             last_unneeded = Some(index.min(replicated));
         }
@@ -51,7 +49,7 @@ impl RaftLoop {
         // A member that returns compares its last request with the leader's (`history`). So the
         // last `tail_bytes` stay, and one entry before them, which may be that request.
         let storage = self.parts.raft.storage();
-        let max_bytes = memory_after(storage, last_unneeded) + self.options.log_memory.tail_bytes;
+        let max_bytes = memory_after(storage, last_unneeded) + tail_bytes;
         let first_kept = last_entry_to_drop(storage, last_unneeded.next(), max_bytes);
         let Some(first_kept) = first_kept.filter(|index| *index > storage.first_index()) else {
             return Ok(());

@@ -18,6 +18,7 @@ pub(super) fn set_options(options: &mut pintle_node::Options, random: &mut Rando
     if options.keys_per_step < 2 {
         (options.raft.max_wals, options.log_tail_bytes) = (5, 1 << 10);
         options.raft.catchup_entries = 100_000;
+        options.log_keep_time = Duration::from_millis(300);
     } else {
         options.raft.catchup_entries = options.raft.catchup_entries.min(30);
     }
