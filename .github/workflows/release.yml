@@ -11,19 +11,18 @@ permissions: {}
 
 concurrency: release-${{ github.ref }}
 
+env:
+  PINTLE_REGISTRY: ghcr.io
+
 jobs:
-  release:
+  # This job runs the build scripts of all dependencies, so it can neither sign nor publish.
+  build:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
       image: rust:1.95.0-bookworm
     permissions:
-      contents: write # the release
-      packages: write # the images and the chart
-      id-token: write # the signature of the record of origin
-      attestations: write
-    env:
-      PINTLE_REGISTRY: ghcr.io
+      contents: read
     steps:
       - uses: actions/checkout@v5
         with:
@@ -32,7 +31,7 @@ jobs:
         with:
           go-version: "1.26.8"
           cache: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -41,23 +40,49 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get -qq update
           apt-get -qq install -y python3-venv
-          .ci/install zig rust-src nfpm busybox-amd64 busybox-arm64 conda-tools skopeo gh
+          .ci/install zig rust-src nfpm busybox-amd64 busybox-arm64 conda-tools
       - run: cargo xtask dist release
-      - name: Keep the files of a rehearsal
-        if: github.event_name != 'push'
-        uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v6
         with:
-          name: rehearsal
+          name: release
           path: target/dist
+          overwrite: true
           retention-days: 7
+
+  publish:
+    if: github.event_name == 'push'
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: rust:1.95.0-bookworm
+    permissions:
+      contents: write # the release
+      packages: write # the images and the chart
+      id-token: write # the signature of the record of origin
+      attestations: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install the tools
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          .ci/install conda-tools skopeo gh
+      - uses: actions/download-artifact@v7
+        with:
+          name: release
+          path: target/dist
       - name: Sign the record of origin
         id: attest
-        if: github.event_name == 'push'
         uses: actions/attest@v4
         with:
           subject-checksums: target/dist/workflow/subjects.txt
       - name: Publish
-        if: github.event_name == 'push'
         env:
           GITHUB_TOKEN: ${{ github.token }}
           BUNDLE: ${{ steps.attest.outputs.bundle-path }}

@@ -14,7 +14,7 @@ use anyhow::{Context as _, ensure};
 use super::VERSION;
 use super::release::{IMAGE_VARIANTS, NOTES, image_file};
 use super::repository::Repository;
-use crate::command::run_command;
+use crate::command::{output_of, run_command};
 
 /// The signed record of origin, which the workflow copies into the output directory.
 pub(super) const PROVENANCE: &str = "provenance.sigstore.json";
@@ -35,6 +35,7 @@ pub(super) fn run(repository: &Repository, output: &Path, path: &OsStr) -> anyho
     };
     run_command(tool("sha256sum").args(["--check", "--quiet", "SHA256SUMS"]))?;
     check_not_published(tool("gh"))?;
+    check_tag_has_not_moved(tool("gh"), repository)?;
 
     log_in(tool("skopeo"), repository)?;
     let pushed = push(tool, repository);
@@ -58,6 +59,16 @@ fn check_not_published(mut gh: Command) -> anyhow::Result<()> {
     );
     let error = String::from_utf8_lossy(&view.stderr);
     ensure!(error.contains("release not found"), "looking for the release: {}", error.trim());
+    Ok(())
+}
+
+/// Fails if the tag was moved to another commit after this run had been started.
+fn check_tag_has_not_moved(mut gh: Command, repository: &Repository) -> anyhow::Result<()> {
+    let built = repository.commit.as_ref().context("set GITHUB_SHA")?;
+    let path = format!("repos/{}/commits/tags/v{VERSION}", repository.name);
+    let tagged = output_of(gh.args(["api", &path, "--jq", ".sha"]))?;
+    let tagged = tagged.trim();
+    ensure!(tagged == built, "v{VERSION} has moved from {built} to {tagged}: use the newer run");
     Ok(())
 }
 

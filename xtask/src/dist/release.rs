@@ -31,10 +31,10 @@ pub(super) fn run(root: &Path, repository: &Repository, output: &Path) -> anyhow
     check_chart_version(&fs::read_to_string(root.join(CHART).join("Chart.yaml"))?)?;
     let is_empty = fs::read_dir(output).map_or(true, |mut entries| entries.next().is_none());
     ensure!(is_empty, "all files in {} would be published: remove it", output.display());
-    check_tools(root)?;
     let mut cargo_deny = Command::new("cargo-deny");
     cargo_deny.current_dir(root).env("PATH", path_with_tools(root));
     require_no_advisory(advisories::check(cargo_deny)?)?;
+    check_tools(root)?;
     complete(&super::build(root, Options::default(), output)?, repository)
 }
 
@@ -67,7 +67,7 @@ fn check_tools(root: &Path) -> anyhow::Result<()> {
 }
 
 /// Fails unless the check for advisories has run and passed.
-pub(super) fn require_no_advisory(outcome: Outcome) -> anyhow::Result<()> {
+fn require_no_advisory(outcome: Outcome) -> anyhow::Result<()> {
     match outcome {
         Outcome::Passed => Ok(()),
         Outcome::Skipped(why) => bail!("{why}: a release needs this check, so try again later"),

@@ -15,6 +15,8 @@ pub(super) struct Repository {
     pub(super) registry: String,
     /// The tag for which the workflow runs, or `None` on a branch.
     tag: Option<String>,
+    /// The commit for which the workflow runs.
+    pub(super) commit: Option<String>,
     /// Whether a push has started the workflow. Any other run is a rehearsal.
     is_push: bool,
     /// The user and the token for the registry. Only the step that publishes has the token.
@@ -36,6 +38,7 @@ impl Repository {
             name,
             registry: required("PINTLE_REGISTRY")?,
             tag: reference.strip_prefix("refs/tags/").map(str::to_owned),
+            commit: optional("GITHUB_SHA"),
             is_push: optional("GITHUB_EVENT_NAME").is_some_and(|event| event == "push"),
             login: optional("GITHUB_ACTOR").zip(optional("GITHUB_TOKEN")),
         })

@@ -4,7 +4,7 @@ mod publishing;
 mod reproducibility;
 
 use super::*;
-use crate::outcome::Outcome;
+use crate::command::run_command;
 
 /// Returns the repository of a run for the pushed tag of this version, with changed variables.
 fn repository_with(changes: &[(&str, &str)]) -> anyhow::Result<Repository> {
@@ -13,6 +13,7 @@ fn repository_with(changes: &[(&str, &str)]) -> anyhow::Result<Repository> {
         ("GITHUB_SERVER_URL", "https://git.example"),
         ("GITHUB_REPOSITORY", "Some-Owner/Store"),
         ("GITHUB_REF", &reference),
+        ("GITHUB_SHA", "built"),
         ("GITHUB_EVENT_NAME", "push"),
         ("GITHUB_ACTOR", "owner"),
         ("GITHUB_TOKEN", "token"),
@@ -66,9 +67,19 @@ fn a_rehearsal_may_build_but_not_publish() {
 
 #[test]
 fn an_advisory_or_an_unreachable_database_stops_a_release() {
-    release::require_no_advisory(Outcome::Passed).unwrap();
-    assert_fails(release::require_no_advisory(Outcome::Failed("1".into())), "advisories failed");
-    assert_fails(release::require_no_advisory(Outcome::Skipped("down".into())), "try again");
+    let unreachable = "failed to fetch advisory database: error talking to the server";
+    for (log, text) in [("RUSTSEC-2020-0001", "advisories failed"), (unreachable, "try again")] {
+        let dir = pintle_testkit::TempDir::new("advisory");
+        let script = format!(
+            "mkdir -p packaging target/tools/bin && cp -R \"$0/packaging/helm\" packaging
+            printf '#!/bin/sh\\necho {log} >&2; exit 1' >stub
+            install stub target/tools/bin/cargo-deny"
+        );
+        let mut setup = Command::new("sh");
+        run_command(setup.args(["-ec", &script]).arg(root()).current_dir(dir.path())).unwrap();
+        let repository = repository_with(&[]).unwrap();
+        assert_fails(release::run(dir.path(), &repository, &dir.join("dist")), text);
+    }
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::process::{Child, Stdio};
 use pintle_testkit::{TempDir, free_port, in_path, require};
 
 use super::*;
-use crate::command::run_command;
 
 /// Creates the registry's files, four small programs, and the commands in `bin`.
 const SETUP: &str = r#"
@@ -37,7 +36,8 @@ script skopeo . "$tls exec '$SKOPEO' \"\$@\""
 script helm . "[ \$1 != install ] || { shift; set -- template \"\$@\"; }; $tls exec '$HELM' \"\$@\""
 script docker . 'skopeo inspect --config "docker://$3"'
 script sudo . 'if [ $1 = apt ]; then dpkg-deb --info "$3"; else rpm -qp --nosignature "$3"; fi'
-script gh . "release='$PWD/site'/\${GH_REPO#http://*/}/releases/download/\$3"'
+script gh . "release='$PWD/site'/\${GH_REPO#http://*/}/releases/download/\$3"; tag='$PWD/tag'"'
+if [ $1 = api ]; then exec cat "$tag"; fi
 if [ $2 = view ]; then [ -d "$release" ] || { echo release not found >&2; exit 1; }; exit; fi
 mkdir -p "$release"
 shift 8
@@ -136,6 +136,9 @@ fn a_release_is_published_once_and_the_commands_of_its_notes_work() {
 
     assert_fails(site.publish("token"), "provenance.sigstore.json is missing");
     fs::write(output.join(publish::PROVENANCE), "{}").unwrap();
+    fs::write(site.dir.join("tag"), "other\n").unwrap();
+    assert_fails(site.publish("token"), "has moved from built to other");
+    fs::write(site.dir.join("tag"), "built\n").unwrap();
     assert_fails(site.publish("wrong"), "logging in");
     assert!(!site.dir.join("site").exists());
     site.publish("token").unwrap();
