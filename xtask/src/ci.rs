@@ -129,7 +129,7 @@ impl Ci<'_> {
         outcome_of(package.args(["--no-verify", "--allow-dirty", "--offline", "--quiet"]))
     }
 
-    /// Checks that the fuzz targets compile. Running them needs a nightly compiler.
+    /// Checks that the fuzz targets compile. The qualification runs them.
     fn fuzz(&self) -> anyhow::Result<Outcome> {
         let mut check = cargo(self.root, "check --locked --bins --examples");
         check.args(["--manifest-path=fuzz/Cargo.toml", "--target-dir=target"]);
