@@ -123,7 +123,9 @@ fn measure(
     let (mut values, mut failed) = (Vec::new(), Vec::new());
     for line in &table.commands {
         let (text, succeeded) = run(&expand(line, options))?;
-        values.extend(output::parse(&text, line.split_once(" # ").map(|(_, label)| label.trim())));
+        let parsed = output::parse(&text, line.split_once(" # ").map(|(_, label)| label.trim()));
+        // The figures that a failure has prevented stay empty, so the next run measures them.
+        values.extend(parsed.into_iter().filter(|value| succeeded || value.number.is_finite()));
         if !succeeded {
             failed.push(line.as_str());
         }

@@ -96,7 +96,7 @@ impl Scratch {
         fs::read_to_string(self.dir.join(name)).unwrap_or_default()
     }
 
-    /// Updates the page. The command `failing` fails without output.
+    /// Updates the page. The command `failing` fails, and lacks a figure.
     fn update(&self, setup: &str, section: Option<&str>, failing: &str) -> anyhow::Result<()> {
         let sections = section.map(|section| vec![section.to_owned()]);
         let file = self.dir.join("page.md");
@@ -106,7 +106,8 @@ impl Scratch {
             let words: Vec<_> = arguments.iter().map(|word| word.to_string_lossy()).collect();
             self.runs.borrow_mut().push((words[0].to_string(), self.read("page.md")));
             let succeeds = words[0] != failing;
-            Ok((if succeeds { output(&words.join(" ")) } else { "" }.to_owned(), succeeds))
+            let text = output(&words.join(" "));
+            Ok((if succeeds { text.to_owned() } else { text.replace("50.0", "-") }, succeeds))
         })
     }
 
@@ -173,7 +174,7 @@ fn a_page_never_has_figures_of_two_builds() {
 #[test]
 fn mistakes_are_reported_before_anything_is_run_or_changed() {
     for (text, section, message) in [
-        (PAGE.to_owned(), Some("lod"), "a-day-or-two, failover, load, not lod"),
+        (PAGE.to_owned(), Some("rest"), "a-day-or-two, failover, load, not rest"),
         (PAGE.replace("--loss hang", "--loss sleep"), None, "not sleep"),
         (PAGE.replace("| get | | | | |", "| get | |"), None, "a cell for each column"),
         (PAGE.replace("Measured", "Made"), None, "Measured with"),
