@@ -65,7 +65,7 @@ fn check_not_published(mut gh: Command) -> anyhow::Result<()> {
 /// Fails if the tag was moved to another commit after this run had been started.
 fn check_tag_has_not_moved(mut gh: Command, repository: &Repository) -> anyhow::Result<()> {
     let built = repository.commit.as_ref().context("set GITHUB_SHA")?;
-    let path = format!("repos/{}/commits/tags/v{VERSION}", repository.name);
+    let path = format!("repos/{}/commits/refs/tags/v{VERSION}", repository.name);
     let tagged = output_of(gh.args(["api", &path, "--jq", ".sha"]))?;
     let tagged = tagged.trim();
     ensure!(tagged == built, "v{VERSION} has moved from {built} to {tagged}: use the newer run");

@@ -36,7 +36,7 @@ script skopeo . "$tls exec '$SKOPEO' \"\$@\""
 script helm . "[ \$1 != install ] || { shift; set -- template \"\$@\"; }; $tls exec '$HELM' \"\$@\""
 script docker . 'skopeo inspect --config "docker://$3"'
 script sudo . 'if [ $1 = apt ]; then dpkg-deb --info "$3"; else rpm -qp --nosignature "$3"; fi'
-script gh . "release='$PWD/site'/\${GH_REPO#http://*/}/releases/download/\$3"; tag='$PWD/tag'"'
+script gh . "release='$PWD/site'/\${GH_REPO#http://*/}/releases/download/\$3; tag='$PWD/tag'"'
 if [ $1 = api ]; then exec cat "$tag"; fi
 if [ $2 = view ]; then [ -d "$release" ] || { echo release not found >&2; exit 1; }; exit; fi
 mkdir -p "$release"
