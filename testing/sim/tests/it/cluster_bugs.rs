@@ -244,7 +244,7 @@ fn detects_data_that_is_given_up_to_a_cluster_that_was_formed_again() {
 
 #[test]
 fn detects_a_removed_member_that_a_supervisor_brings_back() {
-    breaks_rule(ClusterBug::EveryStartIsWanted, None, 45, "and comes back");
+    breaks_rule(ClusterBug::EveryStartIsWanted, None, 57, "and comes back");
 }
 
 #[test]
@@ -260,7 +260,7 @@ fn detects_an_outdated_machine_that_harms_healthy_members() {
 
 #[test]
 fn detects_a_learner_that_takes_a_vote_after_a_restart() {
-    breaks_rule(ClusterBug::ForgottenRole, None, 100, "changes its role");
+    breaks_rule(ClusterBug::ForgottenRole, None, 102, "changes its role");
 }
 
 #[test]

@@ -47,7 +47,7 @@ fn clusters_recover_from_random_faults() {
 
 #[test]
 fn a_cluster_restores_its_backups_across_runs() {
-    reach_case(32, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.crossings));
+    reach_case(44, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.crossings));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn members_catch_up_although_a_read_of_old_entries_fails() {
 #[test]
 fn members_catch_up_although_entries_leave_the_memory_for_their_age() {
     let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
-    reach_cluster_case(0, Case::ReadAfterAging, |_| plan);
+    reach_cluster_case(7, Case::ReadAfterAging, |_| plan);
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn late_member_changes_do_not_prevent_recovery() {
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(157, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
+    reach_cluster_case(223, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are
@@ -248,7 +248,7 @@ fn a_crashed_leader_is_replaced_quickly() {
 fn learners_serve_clients_and_refuse_them_while_they_are_cut_off() {
     let plan = |seed| ClusterPlan { has_serving_learners: true, ..ClusterPlan::mixed(seed) };
     reach_cluster_case(0, Case::LearnerAnswer, plan);
-    reach_cluster_case(3, Case::LearnerRefusal, plan);
+    reach_cluster_case(4, Case::LearnerRefusal, plan);
 }
 
 /// A learner can acknowledge a write while the voter still applies it on another thread.

@@ -54,12 +54,12 @@ fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
 fn a_voter_heals_once_the_spare_in_its_place_is_removed() {
     // Few plans can reach this case, so every seed gets the same one.
     let plan = ClusterPlan { makes_backups: false, ..ClusterPlan::mixed(101_541) };
-    reach_cluster_case(1, Case::SpareInTheWay, |_| plan);
+    reach_cluster_case(126, Case::SpareInTheWay, |_| plan);
 }
 
 #[test]
 fn the_rules_hold_whatever_the_operator_does() {
-    passes(67, Case::Recall);
+    passes(92, Case::Recall);
     passes(4, Case::StaysLearner);
     passes(44, Case::ForcedOut);
     passes(1, Case::OldMachine);
