@@ -8,15 +8,14 @@ use pintle_print::finding::Finding;
 
 use crate::Cluster;
 use crate::versions::{Release, Version};
+use crate::way_back::downgrade_target;
 
 /// Returns the limits that apply to the members, and what to do about the cluster version.
 pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = limits::findings(cluster);
     let versions = cluster.answering().filter_map(|(_, status)| Version::parse(&status.version));
     let Some(oldest) = versions.min() else { return findings };
-    let mut downgrades = cluster.answering().filter_map(|(_, it)| it.downgrade_info.as_ref());
-    let downgrade = downgrades.find(|downgrade| downgrade.enabled);
-    let target = downgrade.and_then(|downgrade| Version::parse(&downgrade.target_version));
+    let target = cluster.answering().find_map(|(_, status)| downgrade_target(status));
     let expected = target.unwrap_or(oldest);
     let version = cluster.version().unwrap_or(expected);
     let has_pintle = cluster.answering().any(|(state, _)| state.metrics.is_pintle());

@@ -78,7 +78,8 @@ fn too_high(cluster: &Cluster, version: Version) -> Option<Obstacle> {
 }
 
 fn may_rise(cluster: &Cluster, version: Version) -> Option<Obstacle> {
-    let names = pintles_where(cluster, |state, _| match state.max_cluster_version() {
+    let names = pintles_where(cluster, |state, status| match state.max_cluster_version() {
+        _ if downgrade_target(status) == Some(version) => false,
         Some(max) => max > version,
         None => version < Version::PINTLE && !serves_v2(state),
     })?;
@@ -110,6 +111,12 @@ fn checkpoints(cluster: &Cluster) -> Option<Obstacle> {
                 renewed leases early";
     let summary = "etcd must have checkpoints of leases turned on too.";
     Some(Obstacle { summary, finding: Finding::info(text) })
+}
+
+/// Returns the version at which a downgrade in progress holds the cluster.
+pub(crate) fn downgrade_target(status: &StatusResponse) -> Option<Version> {
+    let downgrade = status.downgrade_info.as_ref().filter(|downgrade| downgrade.enabled)?;
+    Version::parse(&downgrade.target_version)
 }
 
 /// Returns whether a member of pintle has `--enable-v2`, without which it lacks this metric.

@@ -1,5 +1,7 @@
 //! The findings before a takeover, and those about the way back.
 
+use pintle_proto::etcdserverpb::DowngradeInfo;
+
 use super::*;
 
 const HOLDS_3_5: &str = "pintle_max_cluster_version{version=\"3.5\"} 1";
@@ -71,4 +73,21 @@ fn the_status_names_the_etcd_that_can_return_and_what_it_needs() {
         assert_eq!(problems_of(&cluster).len(), warnings, "{lines:?}");
     }
     assert_eq!(crate::way_back::summary(&cluster("3.5.21", "3.5", "")), None);
+}
+
+#[test]
+fn a_downgrade_holds_its_version_without_the_option() {
+    for (is_enabled, target, conditions) in
+        [(true, "3.6.0", 0), (false, "3.6.0", 1), (true, "3.5.0", 1)]
+    {
+        let mut cluster = cluster("3.7.1", "3.6", "pintle_disk_stalled 0");
+        for state in &mut cluster.endpoints {
+            let downgrade = status(state).downgrade_info.insert(DowngradeInfo::default());
+            downgrade.enabled = is_enabled;
+            target.clone_into(&mut downgrade.target_version);
+        }
+        let lines = crate::way_back::summary(&cluster).unwrap();
+        assert_eq!(lines.len(), 1 + conditions, "{lines:?}");
+        assert_eq!(crate::way_back::findings(&cluster).len(), conditions, "{lines:?}");
+    }
 }
