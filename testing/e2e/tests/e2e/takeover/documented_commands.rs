@@ -244,6 +244,8 @@ fn members_are_replaced_live_and_return() {
         site.run(0, "check");
         site.run(0, "backup");
         for (at, step) in [(0, "replace"), (1, "replace"), (0, "return")] {
+            // A repeated step must not put pintle in the place of the kept etcd.
+            site.run(at, "keep");
             site.run(at, step);
             site.write_and_count();
         }
@@ -253,7 +255,7 @@ fn members_are_replaced_live_and_return() {
         }
         site.replace_stopped();
         if minor == 6 {
-            site.run(0, "downgrade");
+            site.assert_prints(0, "downgrade", "Return:  to etcd 3.6\n");
         }
         for at in 0..3 {
             site.run(at, "return");
