@@ -114,6 +114,11 @@ pub trait PeerTransport: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether the last connection from a member was one of etcd. By default none is.
+    fn runs_etcd(&self, _id: u64) -> bool {
+        false
+    }
+
     /// Requests a member to renew a lease. Returns the renewed TTL in seconds.
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64>;
 

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
@@ -283,6 +284,7 @@ fn attach_stream(
     }
     shared.rejections.clear(from);
     peer.set_advertised_urls(headers::peer_urls(headers));
+    peer.runs_etcd.store(!headers.contains_key(headers::PROCESS), Ordering::Relaxed);
     tracing::info!(
         from = peer.local_id_text,
         to = peer.id_text,

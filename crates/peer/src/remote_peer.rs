@@ -1,6 +1,6 @@
 //! Another member: its URLs, streams and connections.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ pub(crate) struct RemotePeer {
     url_index: AtomicUsize,
     /// The id of the last process that was accepted as this member; 0 before the first.
     pub(crate) process_id: AtomicU64,
+    /// Whether the member's last request for a stream has lacked the header of pintle.
+    pub(crate) runs_etcd: AtomicBool,
     pub(crate) msgapp_writer: Arc<StreamWriter>,
     pub(crate) message_writer: Arc<StreamWriter>,
     pub(crate) pipeline: Pipeline,
@@ -83,6 +85,7 @@ impl RemotePeer {
             advertised_urls: Mutex::default(),
             url_index: AtomicUsize::new(0),
             process_id: AtomicU64::new(0),
+            runs_etcd: AtomicBool::new(false),
             msgapp_writer: new_writer(StreamType::MsgApp),
             message_writer: new_writer(StreamType::Message),
             pipeline,

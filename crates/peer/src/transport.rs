@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -382,6 +383,10 @@ impl PeerTransport for Transport {
 
     fn is_rejected_by(&self, id: u64) -> bool {
         self.shared.peer(id).is_some_and(|peer| peer.rejects_this_member())
+    }
+
+    fn runs_etcd(&self, id: u64) -> bool {
+        self.shared.peer(id).is_some_and(|peer| peer.runs_etcd.load(Ordering::Relaxed))
     }
 
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64> {

@@ -201,9 +201,10 @@ impl RaftLoop {
             false => self.options.catchup_entries,
         };
         let sending = self.outgoing_snapshots.keeps_log(self.now, |id| {
-            let mut others = progress.iter();
-            let member = others.find(|(other, _)| *other == id);
-            member.is_some_and(|(_, member)| member.matched().0 + kept < applied.index)
+            // etcd can be current before it has installed the snapshot, and then reconnects.
+            let may_reconnect = self.context.peers.get().is_some_and(|it| it.runs_etcd(id.get()));
+            let member = progress.iter().find(|(other, _)| *other == id);
+            member.is_some_and(|(_, it)| may_reconnect || it.matched().0 + kept < applied.index)
         });
         let keep_from = applied.index.saturating_sub(kept).min(self.durable_index());
         let first = self.parts.raft.storage().first_index().0;

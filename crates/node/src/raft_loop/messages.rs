@@ -13,8 +13,8 @@ use crate::storage::snapshot::SnapshotMessage;
 use crate::wire::Payload;
 use crate::{DbSnapshot, Fatal, Peer};
 
-/// Longest time for which the log is kept for a member that has received a snapshot and is still
-/// behind.
+/// Longest time for which the log is kept for a member that has received a snapshot and may still
+/// need it.
 const KEEP_LOG_AFTER_SNAPSHOT: Duration = Duration::from_secs(30);
 
 /// Snapshots that other members need, or are being sent.
@@ -28,16 +28,16 @@ pub(super) struct OutgoingSnapshots {
     sealed: Option<SnapshotInfo>,
     /// Members that are being sent a snapshot.
     in_progress: Vec<NodeId>,
-    /// Members that have received a snapshot and are still behind, each with the time until which
-    /// the log is kept for it.
+    /// Members that have received a snapshot and may still need the log, each with the time until
+    /// which it is kept.
     catching_up: Vec<(NodeId, Duration)>,
 }
 
 impl OutgoingSnapshots {
-    /// Returns whether a member that receives a snapshot will need the log. `is_behind` returns
-    /// whether a member has less of the log than others that need no snapshot.
-    pub(super) fn keeps_log(&mut self, now: Duration, is_behind: impl Fn(NodeId) -> bool) -> bool {
-        self.catching_up.retain(|(id, until)| now < *until && is_behind(*id));
+    /// Returns whether a member that receives a snapshot will need the log. `needs_log` returns
+    /// whether one that has its snapshot may still need more entries than are usually kept.
+    pub(super) fn keeps_log(&mut self, now: Duration, needs_log: impl Fn(NodeId) -> bool) -> bool {
+        self.catching_up.retain(|(id, until)| now < *until && needs_log(*id));
         !self.waiting.is_empty() || !self.in_progress.is_empty() || !self.catching_up.is_empty()
     }
 

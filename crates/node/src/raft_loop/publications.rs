@@ -4,8 +4,8 @@
 //! entry. If the entry ends up in a snapshot instead, etcd tries again only after seven seconds.
 //!
 //! The guarantee: a leader proposes this request only when its sender takes entries, or when the
-//! snapshot for that member is on its way. If that transfer fails, a later snapshot can still
-//! contain the request, as with a leader that runs etcd.
+//! snapshot for that member is on its way. If the member needs another snapshot later, that one
+//! can still contain the request, as with a leader that runs etcd.
 
 use pintle_raft::{Body, EntryBody, Message, NodeId, ProgressState, StateRole};
 use pintle_state::EntryRequest;

@@ -83,10 +83,17 @@ struct StreamClient(TcpStream);
 
 impl StreamClient {
     fn dial(member: &Member, stream_type: &str, id: u64) -> Self {
+        Self::dial_with(member, stream_type, id, &[])
+    }
+
+    fn dial_with(member: &Member, stream_type: &str, id: u64, extra: &[(&str, &str)]) -> Self {
         let mut stream = TcpStream::connect(member.address()).expect("the member is listening");
         stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("the timeout can be set");
         let mut head = format!("GET /raft/stream/{stream_type}/{id:x} HTTP/1.1\r\nHost: m\r\n");
         for (name, value) in peer_headers(member.node()) {
+            head.push_str(&format!("{name}: {value}\r\n"));
+        }
+        for (name, value) in extra {
             head.push_str(&format!("{name}: {value}\r\n"));
         }
         stream.write_all(format!("{head}\r\n").as_bytes()).expect("the write succeeds");
@@ -164,6 +171,17 @@ fn requests_for_streams_have_the_headers_of_etcd() {
             }
             assert!(request.body.is_empty());
         }
+    }
+}
+
+#[test]
+fn the_last_request_for_a_stream_shows_whether_a_member_runs_etcd() {
+    let cluster = FakeCluster::new();
+    let (member, id) = (&cluster.member, cluster.ids[0]);
+    assert!(!member.transport().runs_etcd(id));
+    for extra in [&[][..], &[("X-Pintle-Process", "1")], &[]] {
+        StreamClient::dial_with(member, "message", id, extra);
+        assert_eq!(member.transport().runs_etcd(id), extra.is_empty());
     }
 }
 

@@ -34,6 +34,8 @@ struct Network {
     snapshots: Mutex<Vec<(SnapshotMessage, DbSnapshot)>>,
     /// The id of a member whose connections count as broken.
     disconnected: Mutex<Option<u64>>,
+    /// The id of a member that counts as one of etcd.
+    etcd: Mutex<Option<u64>>,
 }
 
 impl PeerTransport for Network {
@@ -49,6 +51,10 @@ impl PeerTransport for Network {
 
     fn active_for(&self, id: u64) -> Option<Duration> {
         (*self.disconnected.lock().unwrap() != Some(id)).then_some(Duration::from_secs(60))
+    }
+
+    fn runs_etcd(&self, id: u64) -> bool {
+        *self.etcd.lock().unwrap() == Some(id)
     }
 
     fn renew_lease(&self, _: u64, _: i64) -> PeerResponse<i64> {
@@ -223,6 +229,11 @@ impl Cluster {
     pub(super) fn notice_isolation(&self) {
         let id = self.isolated.map(|number| self.members[number].node.member_id());
         *self.network.disconnected.lock().unwrap() = id;
+    }
+
+    /// Lets the others take the tested member for one of etcd.
+    pub(super) fn pose_as_etcd(&self) {
+        *self.network.etcd.lock().unwrap() = Some(self.members[TESTED].node.member_id());
     }
 
     pub(super) fn report_snapshot(&self, to: u64, arrived: bool) {

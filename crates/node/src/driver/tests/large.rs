@@ -73,6 +73,23 @@ fn a_member_that_was_never_seen_gets_one_snapshot_however_long_that_takes() {
     assert!(catches_up_from_log(&mut cluster));
 }
 
+/// etcd acknowledges entries while it installs a snapshot, and closes its connections at the end.
+#[test]
+fn a_member_of_etcd_that_is_away_soon_after_its_snapshot_needs_no_second_one() {
+    for (seconds, needs_snapshot) in [(1, false), (25, false), (31, true)] {
+        let mut cluster = Cluster::new(1);
+        cluster.pose_as_etcd();
+        cluster.make_leader(1);
+        cluster.leave_behind(TESTED);
+        cluster.keeps_snapshot = false;
+        cluster.settle();
+        (0..seconds * 10).for_each(|_| cluster.tick());
+        cluster.isolated = Some(TESTED);
+        (0..10).for_each(|_| _ = cluster.put());
+        assert_eq!(catches_up_from_log(&mut cluster), !needs_snapshot, "after {seconds} s");
+    }
+}
+
 #[test]
 fn a_new_leader_does_not_trust_a_member_that_it_was_only_connected_to() {
     let mut cluster = Cluster::with_options(1, with_log_on_disk);
