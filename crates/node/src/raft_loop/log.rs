@@ -217,8 +217,8 @@ impl RaftLoop {
 
     /// Drops the applied entries for which there is no memory. Members get them from the disk.
     ///
-    /// More are kept while a snapshot is being sent: the receiver needs the entries since then, and
-    /// the disk may have no space to keep them.
+    /// More are kept during a snapshot for another member, and shortly after it: the receiver needs
+    /// the entries since then, and the disk may have no space to keep them.
     pub(super) fn limit_log_memory(&mut self) -> Result<(), Fatal> {
         let (storage, limits) = (self.parts.raft.storage(), self.options.log_memory);
         let applied = self.parts.raft.status().applied.min(LogIndex(self.durable_index()));
