@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
@@ -283,8 +282,7 @@ fn attach_stream(
         return reject_request(shared, headers, Rejection::MemberId);
     }
     shared.rejections.clear(from);
-    peer.set_advertised_urls(headers::peer_urls(headers));
-    peer.runs_etcd.store(!headers.contains_key(headers::PROCESS), Ordering::Relaxed);
+    peer.note_stream_request(headers);
     tracing::info!(
         from = peer.local_id_text,
         to = peer.id_text,

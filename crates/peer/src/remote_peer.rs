@@ -4,12 +4,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use http::HeaderMap;
 use pintle_proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::append_counter::{AppendCounter, is_append};
 use crate::codec::StreamType;
+use crate::headers;
 use crate::http_client::{ConnectionPool, Dialer, RequestError};
 use crate::lease_renewals::RenewalQueue;
 use crate::metrics::Metrics;
@@ -122,6 +124,12 @@ impl RemotePeer {
 
     pub(crate) fn urls(&self) -> Vec<String> {
         self.urls.lock().expect("no thread panics with this lock").clone()
+    }
+
+    /// Records what the member says about itself when it requests a stream.
+    pub(crate) fn note_stream_request(&self, request: &HeaderMap) {
+        self.set_advertised_urls(headers::peer_urls(request));
+        self.runs_etcd.store(!request.contains_key(headers::PROCESS), Ordering::Relaxed);
     }
 
     pub(crate) fn set_advertised_urls(&self, urls: Vec<String>) {
