@@ -201,7 +201,8 @@ impl RaftLoop {
             false => self.options.catchup_entries,
         };
         let sending = self.outgoing_snapshots.keeps_log(self.now, |id| {
-            // etcd can be current before it has installed the snapshot, and then reconnects.
+            // etcd acknowledges entries while it installs a snapshot, and closes its connections at
+            // the end. So it can fall behind again after it has caught up.
             let may_reconnect = self.context.peers.get().is_some_and(|it| it.runs_etcd(id.get()));
             let member = progress.iter().find(|(other, _)| *other == id);
             member.is_some_and(|(_, it)| may_reconnect || it.matched().0 + kept < applied.index)
