@@ -176,7 +176,11 @@ fn send_snapshots(leader: &Server, receiver: &Server) {
     cluster.move_leader(0).unwrap();
     write_keys(&cluster, 20);
     cluster.kill(2).unwrap();
+    let last_received = cluster.status(0).unwrap().raft_index;
     let first_index = write_keys(&cluster, 200);
+    if leader.name != "pintle" {
+        wait_until_etcd_drops_entries(cluster.member(0), last_received);
+    }
     cluster.restart(2).unwrap();
     check_equal_keys(&cluster);
     let new = cluster.add_member(receiver, true).unwrap();
@@ -195,6 +199,18 @@ fn send_snapshots(leader: &Server, receiver: &Server) {
         assert_eq!(connection.send(&set).status, 200);
         check_equal_keys(&cluster);
     }
+}
+
+/// Waits until etcd has dropped entries after this index. It first syncs the file of a snapshot in
+/// the background, even with `--unsafe-no-fsync`, so a busy disk delays that but not the writes.
+fn wait_until_etcd_drops_entries(etcd: &Member, index: u64) {
+    let drops_them = |line: &str| {
+        let fields: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+        fields["compact-index"].as_u64().is_some_and(|dropped| dropped > index)
+    };
+    let found =
+        pintle_e2e::wait_until(TIMEOUT, || etcd.log().lines().any(drops_them).then_some(()));
+    assert!(found.is_some(), "etcd keeps the entries after {index}: {}", etcd.log_tail());
 }
 
 /// Writes files, directories and nodes in order, some hidden and some with a TTL, to the first
