@@ -42,6 +42,8 @@ var warningsOfDisturbances = []string{
 	"waiting to join the cluster", "waiting for the promotion of this learner",
 	"removed the old id of this member", "rejecting member add request",
 	"rejecting member remove request", "rejecting promote learner",
+	// Until its snapshot arrives, a new member knows no peers and drops their answers, as in etcd.
+	"waiting for ReadIndex response took too long",
 }
 
 // hasCause returns whether the operator or a stall of the machine explains a line of a log.
