@@ -30,6 +30,7 @@ var (
 	warningsOfStalls = []string{
 		"apply request took too long", "request stats", "slow fdatasync",
 		"disk is slow; requests wait for syncs of the log",
+		"waiting for ReadIndex response took too long",
 		"a linearizable read takes", "connecting to it takes",
 	}
 )

@@ -28,6 +28,8 @@ var warningsOfDisturbances = []string{
 	"simple token is not cryptographically signed", "Health check error",
 	"Running http and grpc server on single port", "--backup-retention is less than an hour",
 	"failed to publish local member",
+	// Messages to it pile up while its port is open, but is not served yet.
+	"dropped internal Raft message",
 	// A member is away.
 	"TCP streaming connection with remote peer", "peer became inactive", "failed to get version",
 	"prober detected unhealthy status", "cannot reach a member", "rejected connection on",
@@ -42,7 +44,7 @@ var warningsOfDisturbances = []string{
 	"waiting to join the cluster", "waiting for the promotion of this learner",
 	"removed the old id of this member", "rejecting member add request",
 	"rejecting member remove request", "rejecting promote learner",
-	// Until its snapshot arrives, a new member knows no peers and drops their answers, as in etcd.
+	// Until its snapshot arrives, a new member knows no peers and drops their answers.
 	"waiting for ReadIndex response took too long",
 }
 
