@@ -233,12 +233,16 @@ impl RaftLoop {
 
     /// Returns whether this leader is about to learn how far the log of a member reaches. A new
     /// leader can commit many entries before a distant member answers, and a snapshot would leave
-    /// the writes of that member's clients without a result.
+    /// the writes of that member's clients without a result. A member that is not connected, such
+    /// as a stopped former leader, is not about to answer.
     fn awaits_first_acknowledgement(&self) -> bool {
         let is_new = self.now < self.elected_at + self.options.election_timeout;
+        let peers = self.context.peers.get();
         is_new
             && self.leads()
-            && self.parts.raft.status().progress.iter().any(|(_, member)| member.matched().0 == 0)
+            && self.parts.raft.status().progress.iter().any(|(id, member)| {
+                member.matched().0 == 0 && peers.is_some_and(|it| it.active_for(id.get()).is_some())
+            })
     }
 
     pub(super) fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {

@@ -44,14 +44,6 @@ use std::time::Duration;
 /// `Cluster::start_with_stable_leader`.
 const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
 
-/// Waits until the leader of a cluster with [`FLAGS`] drops old entries again. For an election
-/// timeout, a new one keeps them all for a member that has not answered yet.
-fn wait_until_the_leader_drops_entries(cluster: &pintle_e2e::Cluster) -> usize {
-    let leader = cluster.wait_for_leader().unwrap();
-    pintle_e2e::sleep(Duration::from_millis(500));
-    leader
-}
-
 /// Longest time without writes if nobody waits for the election timeout of
 /// `Cluster::start_with_stable_leader`, which is 30 s.
 const MAX_GAP: Duration = Duration::from_secs(10);

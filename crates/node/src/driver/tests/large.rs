@@ -91,6 +91,22 @@ fn a_member_of_etcd_that_is_away_soon_after_its_snapshot_needs_no_second_one() {
 }
 
 #[test]
+fn a_new_leader_keeps_its_log_only_for_a_silent_member_that_is_connected() {
+    for is_connected in [true, false] {
+        let mut cluster = Cluster::new(1);
+        cluster.make_leader(1);
+        cluster.settle();
+        cluster.isolated = Some(TESTED);
+        if !is_connected {
+            cluster.notice_isolation();
+        }
+        cluster.make_leader(2);
+        (0..10).for_each(|_| _ = cluster.put());
+        assert_eq!(catches_up_from_log(&mut cluster), is_connected);
+    }
+}
+
+#[test]
 fn a_new_leader_does_not_trust_a_member_that_it_was_only_connected_to() {
     let mut cluster = Cluster::with_options(1, with_log_on_disk);
     cluster.isolated = Some(TESTED);

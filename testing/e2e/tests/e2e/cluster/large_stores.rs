@@ -3,9 +3,9 @@
 use pintle_e2e::{Cluster, Server};
 use pintle_proto::etcdserverpb::{AlarmRequest, CompactionRequest, DeleteRangeRequest};
 
+use super::FLAGS;
 use super::healing::{put, wait_for_log};
 use super::sick_disks::metric;
-use super::{FLAGS, wait_until_the_leader_drops_entries};
 use crate::etcd_tools::check_with_etcd_tools;
 use crate::timing::TIMEOUT;
 
@@ -44,7 +44,7 @@ fn members_return_without_a_snapshot_and_compactions_raise_no_alarm() {
         wait_for_hash_check(&cluster);
     }
     cluster.kill(2).unwrap();
-    let leader = wait_until_the_leader_drops_entries(&cluster);
+    let leader = cluster.wait_for_leader().unwrap();
     write_and_compact(&cluster, leader);
     cluster.restart(2).unwrap();
     wait_for_hash_check(&cluster);
@@ -80,7 +80,7 @@ fn a_member_that_returns_on_an_older_volume_gets_no_entries_on_top_of_it() {
     cluster.move_leader(2).unwrap();
     wait_for_hash_check(&cluster);
     cluster.kill(2).unwrap();
-    wait_until_the_leader_drops_entries(&cluster);
+    cluster.wait_for_leader().unwrap();
     cluster.roll_back(2).unwrap();
     cluster.restart_without_waiting(2).unwrap();
     wait_for_log(&cluster, 2, "applied snapshot");

@@ -3,6 +3,7 @@
 use pintle_e2e::{Cluster, Server};
 use pintle_proto::etcdserverpb::{MemberRemoveRequest, MoveLeaderRequest, PutRequest};
 
+use super::healing::wait_for_log;
 use super::load::Load;
 use super::{FLAGS, MAX_GAP};
 
@@ -88,7 +89,7 @@ fn a_member_far_behind_catches_up_from_a_snapshot() {
     for seed in pintle_e2e::round_seeds("cluster lagging member", 1) {
         let load = Load::start(&cluster, seed);
         cluster.kill(lagging).unwrap();
-        super::wait_until_the_leader_drops_entries(&cluster);
+        cluster.wait_for_leader().unwrap();
         let before = newest_snapshot(&cluster, lagging);
         load.update_endpoints(&cluster);
         load.wait_for_writes(300);
@@ -108,6 +109,8 @@ fn a_new_leader_keeps_its_log_until_a_distant_member_has_answered() {
         ["--snapshot-catchup-entries=5", "--election-timeout=20000", "--raft-read-timeout=1m"];
     let cluster = Cluster::start("distant", &[&Server::pintle(); 3], &flags).unwrap();
     cluster.move_leader(0).unwrap();
+    let id = cluster.id(2).unwrap();
+    wait_for_log(&cluster, 1, &format!(r#""peer became active","peer-id":"{id:x}""#));
     cluster.block(1, 2);
     cluster.call(0, &MoveLeaderRequest { target_id: cluster.id(1).unwrap() }).unwrap();
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pintle_e2e::{Cluster, GrpcClient, Server};
 use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 
-use super::{FLAGS, wait_until_the_leader_drops_entries};
+use super::FLAGS;
 
 const READS: usize = 64;
 
@@ -21,7 +21,9 @@ fn reads_during_a_snapshot_transfer_are_not_stale() {
             cluster.runtime().block_on(GrpcClient::connect(cluster.member(paused).address()));
         let grpc = grpc.unwrap();
         cluster.pause(paused).unwrap();
-        let leader = wait_until_the_leader_drops_entries(&cluster);
+        let leader = cluster.wait_for_leader().unwrap();
+        // For an election timeout, a new leader keeps its log for a member that is still connected.
+        pintle_e2e::sleep(Duration::from_millis(500));
         for _ in 0..60 {
             let put = PutRequest { key: "stale".into(), ..PutRequest::default() };
             cluster.call_until_ok(leader, &put).unwrap();

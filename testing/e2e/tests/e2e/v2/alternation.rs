@@ -174,12 +174,10 @@ fn send_snapshots(leader: &Server, receiver: &Server) {
         cluster.restart(at).unwrap();
     }
     cluster.move_leader(0).unwrap();
-    // A new leader of pintle keeps its whole log until each member has acknowledged an entry.
-    // Writes through this member show that it has.
-    write_keys(&cluster, 2, 20);
+    write_keys(&cluster, 20);
     cluster.kill(2).unwrap();
     let last_received = cluster.status(0).unwrap().raft_index;
-    let first_index = write_keys(&cluster, 0, 200);
+    let first_index = write_keys(&cluster, 200);
     if leader.name != "pintle" {
         wait_until_etcd_drops_entries(cluster.member(0), last_received);
     }
@@ -215,10 +213,10 @@ fn wait_until_etcd_drops_entries(etcd: &Member, index: u64) {
     assert!(found.is_some(), "etcd keeps the entries after {index}: {}", etcd.log_tail());
 }
 
-/// Writes files, directories and nodes in order, some hidden and some with a TTL, to a member.
-/// Returns the index of the first write.
-fn write_keys(cluster: &Cluster, at: usize, count: usize) -> u64 {
-    let mut connection = Connection::new(cluster.member(at).address());
+/// Writes files, directories and nodes in order, some hidden and some with a TTL, to the first
+/// member. Returns the index of the first write.
+fn write_keys(cluster: &Cluster, count: usize) -> u64 {
+    let mut connection = Connection::new(cluster.member(0).address());
     let mut indexes = (0..count).map(|number| {
         let (method, path) = match number % 5 {
             0 => ("PUT", format!("a/b{}?value={number}", number % 30)),
