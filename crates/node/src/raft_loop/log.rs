@@ -231,10 +231,9 @@ impl RaftLoop {
         self.drop_entries_to(index)
     }
 
-    /// Returns whether this leader is about to learn how far the log of a member reaches. A new
-    /// leader can commit many entries before a distant member answers, and a snapshot would leave
-    /// the writes of that member's clients without a result. A member that is not connected, such
-    /// as a stopped former leader, is not about to answer.
+    /// Returns whether this leader is new, and a connected member has not acknowledged an entry
+    /// yet. A new leader can commit many entries before a distant member answers, and a snapshot
+    /// would leave the writes of that member's clients without a result.
     fn awaits_first_acknowledgement(&self) -> bool {
         let is_new = self.now < self.elected_at + self.options.election_timeout;
         let peers = self.context.peers.get();

@@ -28,13 +28,14 @@ var warningsOfDisturbances = []string{
 	"simple token is not cryptographically signed", "Health check error",
 	"Running http and grpc server on single port", "--backup-retention is less than an hour",
 	"failed to publish local member",
-	// Messages to it pile up while its port is open, but is not served yet.
+	// Messages to a starting member pile up until it serves its peer port.
 	"dropped internal Raft message",
 	// A member is away.
 	"TCP streaming connection with remote peer", "peer became inactive", "failed to get version",
 	"prober detected unhealthy status", "cannot reach a member", "rejected connection on",
 	"failed to send database snapshot",
 	// A start or a snapshot keeps the machine busy, which also explains warningsOfStalls.
+	// A new member also repeats a ReadIndex, because it drops answers until it knows its peers.
 	"leader failed to send out heartbeat on time",
 	// The leader changes.
 	"became leader", "raft proposal dropped",
@@ -44,8 +45,6 @@ var warningsOfDisturbances = []string{
 	"waiting to join the cluster", "waiting for the promotion of this learner",
 	"removed the old id of this member", "rejecting member add request",
 	"rejecting member remove request", "rejecting promote learner",
-	// Until its snapshot arrives, a new member knows no peers and drops their answers.
-	"waiting for ReadIndex response took too long",
 }
 
 // hasCause returns whether the operator or a stall of the machine explains a line of a log.
