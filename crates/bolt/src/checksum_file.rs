@@ -6,6 +6,10 @@
 //! of it, and records count only up to the first invalid one. When the records of commits outgrow
 //! the first one, a new file replaces the old one.
 //!
+//! The last record of an earlier process can be that of a commit which never happened. The next
+//! commit gets the same txid, and may get the same meta page with other pages. So a process begins
+//! a new file, and syncs the directory, to keep a power failure from bringing the old file back.
+//!
 //! All numbers are little-endian. The file begins with the 8 bytes `pintlec1`, of which the last is
 //! the version of the format. A record has these fields:
 //!
@@ -97,21 +101,30 @@ impl ChecksumFile {
         commit: Commit,
         runs: &Runs,
     ) -> io::Result<()> {
+        let is_first = self.replace_at.is_none();
         *self = Self::default();
         let bytes = [MAGIC, &self.encode(commit, runs)].concat();
         self.len = bytes.len() as u64;
         self.replace_at = Some(self.len + self.len.max(MIN_APPENDED_BYTES));
-        let temporary = path.with_extension("tmp");
+        let (dir, temporary) = (path.parent().unwrap_or(path), path.with_extension("tmp"));
         let write = || {
-            path.parent().map_or(Ok(()), |dir| disk.create_dir_all(dir))?;
+            disk.create_dir_all(dir)?;
+            // A file that was only truncated could get its old records back.
+            if disk.exists(&temporary)? {
+                disk.remove_file(&temporary)?;
+            }
             let file = disk.open(&temporary, Access::Create)?;
-            file.set_len(0)?;
             file.write_all_at(&bytes, 0)?;
             disk.rename(&temporary, path).map(|()| file)
         };
         // An incomplete file would only take space, on a disk that may be full.
-        self.file = Some(write().inspect_err(|_| drop(disk.remove_file(&temporary)))?);
-        Ok(())
+        let written = write().inspect_err(|_| drop(disk.remove_file(&temporary)));
+        if is_first && written.is_err() {
+            drop(disk.remove_file(path));
+        }
+        let synced = if is_first { disk.sync_dir(dir) } else { Ok(()) };
+        self.file = Some(written?);
+        synced
     }
 
     fn encode(&mut self, commit: Commit, runs: &Runs) -> Vec<u8> {

@@ -78,15 +78,24 @@ impl Files {
 
 /// Commits a version, and a value for each of some keys.
 fn commit(db: &Db, version: &'static str, keys: std::ops::Range<u32>, value: &[u8]) {
+    try_commit(db, version, keys, value).unwrap();
+}
+
+fn try_commit(
+    db: &Db,
+    version: &'static str,
+    keys: std::ops::Range<u32>,
+    value: &[u8],
+) -> Result<(), Error> {
     let mut tx = db.write();
     for bucket in [&b"version"[..], b"key"] {
-        tx.create_bucket(bucket).unwrap();
+        tx.create_bucket(bucket)?;
     }
-    tx.put(b"version", "index".into(), version.into()).unwrap();
+    tx.put(b"version", "index".into(), version.into())?;
     for key in keys {
-        tx.put(b"key", format!("{key:05}").into(), Bytes::copy_from_slice(value)).unwrap();
+        tx.put(b"key", format!("{key:05}").into(), Bytes::copy_from_slice(value))?;
     }
-    tx.commit().unwrap();
+    tx.commit().map(drop)
 }
 
 /// Returns files with branches, overflow pages and free pages, and their content.
@@ -216,6 +225,30 @@ fn a_kill_keeps_the_checksums_and_no_crash_is_damage() {
         }
     }
     assert!(outdated > 40, "power failures lose checksums");
+}
+
+/// Both commits have the same meta page and version, so only their checksums differ.
+#[test]
+fn the_record_of_an_unfinished_commit_never_passes_for_that_of_the_next_one() {
+    for seed in seeds(2000) {
+        let (mut files, mut random) = (Files::on(SimDisk::new(seed)), Random::new(seed));
+        for value in [b"one", b"two"] {
+            if random.chance(1, 4) {
+                files.disk.fail(DiskCall::Rename, "sums", 0);
+            }
+            let (db, _) = files.open();
+            files.disk.sync_dir(Path::new("/")).unwrap();
+            if random.chance(1, 2) {
+                db.save_checksums().unwrap();
+            }
+            files.disk.crash_after(random.below(10));
+            _ = try_commit(&db, "1", 0..2, value);
+            let is_killed = random.chance(1, 3);
+            files = Files::on(if is_killed { files.disk.kill() } else { files.disk.crash() });
+        }
+        let verified = files.try_open().map(|db| db.read().verify());
+        assert!(matches!(verified, Ok(Ok(_))), "seed {seed}: {verified:?}");
+    }
 }
 
 #[test]
