@@ -6,9 +6,9 @@
 //! of it, and records count only up to the first invalid one. When the records of commits outgrow
 //! the first one, a new file replaces the old one.
 //!
-//! The last record of an earlier process can be that of a commit which never happened. The next
-//! commit gets the same txid, and may get the same meta page with other pages. So a process begins
-//! a new file, and syncs the directory, to keep a power failure from bringing the old file back.
+//! After a crash, the last record can be that of a commit which never happened. The next commit
+//! gets the same txid, and may get the same meta page with other pages. So before that commit, the
+//! old file must be gone for good.
 //!
 //! All numbers are little-endian. The file begins with the 8 bytes `pintlec1`, of which the last is
 //! the version of the format. A record has these fields:
@@ -88,6 +88,11 @@ impl ChecksumFile {
         (self.file, self.replace_at) = (None, self.replace_at.map(|_| 0));
     }
 
+    /// Returns whether records are written, and not dropped.
+    pub(crate) fn is_open(&self) -> bool {
+        self.file.is_some()
+    }
+
     /// Returns whether the records have grown so much that a new file is worth its cost.
     pub(crate) fn is_too_long(&self) -> bool {
         self.replace_at.is_some_and(|limit| self.len >= limit)
@@ -101,30 +106,22 @@ impl ChecksumFile {
         commit: Commit,
         runs: &Runs,
     ) -> io::Result<()> {
-        let is_first = self.replace_at.is_none();
         *self = Self::default();
         let bytes = [MAGIC, &self.encode(commit, runs)].concat();
         self.len = bytes.len() as u64;
         self.replace_at = Some(self.len + self.len.max(MIN_APPENDED_BYTES));
-        let (dir, temporary) = (path.parent().unwrap_or(path), path.with_extension("tmp"));
+        let temporary = path.with_extension("tmp");
         let write = || {
-            disk.create_dir_all(dir)?;
-            // A file that was only truncated could get its old records back.
-            if disk.exists(&temporary)? {
-                disk.remove_file(&temporary)?;
-            }
+            path.parent().map_or(Ok(()), |dir| disk.create_dir_all(dir))?;
+            // After a power failure, a file that was only truncated could have its old records.
+            remove_if_exists(disk, &temporary)?;
             let file = disk.open(&temporary, Access::Create)?;
             file.write_all_at(&bytes, 0)?;
             disk.rename(&temporary, path).map(|()| file)
         };
         // An incomplete file would only take space, on a disk that may be full.
-        let written = write().inspect_err(|_| drop(disk.remove_file(&temporary)));
-        if is_first && written.is_err() {
-            drop(disk.remove_file(path));
-        }
-        let synced = if is_first { disk.sync_dir(dir) } else { Ok(()) };
-        self.file = Some(written?);
-        synced
+        self.file = Some(write().inspect_err(|_| drop(disk.remove_file(&temporary)))?);
+        Ok(())
     }
 
     fn encode(&mut self, commit: Commit, runs: &Runs) -> Vec<u8> {
@@ -139,6 +136,10 @@ impl ChecksumFile {
         record.put_u32_le(self.crc);
         record
     }
+}
+
+pub(crate) fn remove_if_exists(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    if disk.exists(path)? { disk.remove_file(path) } else { Ok(()) }
 }
 
 /// Returns the commit with this meta, and the checksums of its pages by page id. Returns `None` if

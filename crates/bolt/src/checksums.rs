@@ -83,6 +83,8 @@ struct Stored {
     commit: Commit,
     /// The commit whose meta page is being written.
     next: Commit,
+    /// Whether the next commit must first discard the file from before [`Db::save_checksums`].
+    has_old_file: bool,
 }
 
 /// Returns the checksum of a page, which is never [`UNKNOWN`].
@@ -113,7 +115,8 @@ impl Checksums {
         let (txid, meta_checksum) = (meta.txid, meta.checksum());
         let foreign = Commit { txid, meta_checksum, version: UNKNOWN, is_confirmed: false };
         let (commit, table) = loaded.unwrap_or((foreign, Vec::new()));
-        let stored = Stored { file: ChecksumFile::default(), commit, next: commit };
+        let file = ChecksumFile::default();
+        let stored = Stored { file, commit, next: commit, has_old_file: false };
         Self { options, is_loaded, table: Mutex::new(table), stored: Mutex::new(stored) }
     }
 
@@ -157,6 +160,26 @@ impl Checksums {
         Error::Checksum { page }
     }
 
+    /// Keeps a power failure from bringing back the file that [`Db::save_checksums`] has replaced.
+    /// Removes that file if it could not be replaced. Call it before each commit, which would make
+    /// the file outdated anyway. After an error, the next call tries again.
+    pub(crate) fn discard_old_file(&self, syncs: bool) {
+        let is_replaced = match &*lock(&self.stored) {
+            Stored { has_old_file: false, .. } => return,
+            Stored { file, .. } => file.is_open(),
+        };
+        let ChecksumOptions { disk, path, .. } = &self.options;
+        let discard = || {
+            if !is_replaced {
+                checksum_file::remove_if_exists(&**disk, path)?;
+            }
+            path.parent().filter(|_| syncs).map_or(Ok(()), |dir| disk.sync_dir(dir))
+        };
+        // Other threads must not wait for the lock during a sync.
+        let has_failed = discard().is_err();
+        lock(&self.stored).has_old_file = has_failed;
+    }
+
     /// Appends the record of a commit whose meta page is written next.
     pub(crate) fn record_commit(
         &self,
@@ -173,7 +196,7 @@ impl Checksums {
             runs.add(run.start, (0..run.len as usize).map(|at| self.get(run.start + at as u64)));
         }
         let version = version(meta, self.options.version_bucket, loader).unwrap_or(UNKNOWN);
-        let Stored { file, commit, next } = &mut *lock(&self.stored);
+        let Stored { file, commit, next, .. } = &mut *lock(&self.stored);
         if next.txid != commit.txid {
             // The record of a failed commit has freed pages that are still in use.
             file.abandon();
@@ -225,6 +248,7 @@ impl Db {
         let Some(checksums) = &pager.checksums else { return Ok(()) };
         let tx = self.write();
         let Some(writer) = &tx.writer else { return Ok(()) };
+        lock(&checksums.stored).has_old_file = true;
         let mut free = PageSet::new(tx.base.high_water);
         for run in writer.freelist.unused().chain(writer.uncertain.iter().copied()) {
             (run.start..run.end()).for_each(|id| _ = free.insert(id));
@@ -244,7 +268,7 @@ impl Db {
     pub fn confirm_checksums(&self) {
         let Some(checksums) = &self.shared.pager.checksums else { return };
         let _tx = self.write();
-        let Stored { file, commit, next } = &mut *lock(&checksums.stored);
+        let Stored { file, commit, next, .. } = &mut *lock(&checksums.stored);
         commit.is_confirmed = true;
         if next.txid == commit.txid {
             checksums.report_unless_saved(file.append(*commit, &Runs::default()));

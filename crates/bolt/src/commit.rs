@@ -111,6 +111,7 @@ fn commit(
     let checksums = shared.pager.checksums.as_ref();
     if let Some(checksums) = checksums {
         let loader = Loader { high_water: meta.high_water, ..loader };
+        checksums.discard_old_file(!shared.options.no_sync);
         checksums.record_commit(&meta, loader, &plan.allocated, &tx.freed);
     }
     if let Err(error) = write_meta(&meta, shared) {

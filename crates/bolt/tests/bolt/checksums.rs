@@ -252,6 +252,15 @@ fn the_record_of_an_unfinished_commit_never_passes_for_that_of_the_next_one() {
 }
 
 #[test]
+fn a_start_on_a_full_disk_keeps_the_checksums() {
+    let (files, _) = filled();
+    files.disk.set_capacity(Some(files.disk.used()));
+    drop(files.open());
+    assert_eq!(files.failed_saves.load(Ordering::Relaxed), 1);
+    assert!(Files::on(files.disk.kill()).open().1);
+}
+
+#[test]
 fn a_damaged_or_truncated_checksum_file_is_outdated() {
     let (files, _) = filled();
     let sums = files.read(SUMS);
