@@ -7,8 +7,9 @@
 //! the first one, a new file replaces the old one.
 //!
 //! After a crash, the last record can be that of a commit which never happened. The next commit
-//! gets the same txid, and may get the same meta page with other pages. So before that commit, the
-//! old file must be gone for good.
+//! gets the same txid, and may get the same meta page with different page contents. So it first
+//! makes the replacement of the old file durable, or removes that file. If this fails too, the
+//! commit goes on, at the risk of a false report of damage after another crash.
 //!
 //! All numbers are little-endian. The file begins with the 8 bytes `pintlec1`, of which the last is
 //! the version of the format. A record has these fields:

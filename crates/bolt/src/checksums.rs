@@ -161,8 +161,8 @@ impl Checksums {
     }
 
     /// Keeps a power failure from bringing back the file that [`Db::save_checksums`] has replaced.
-    /// Removes that file if it could not be replaced. Call it before each commit, which would make
-    /// the file outdated anyway. After an error, the next call tries again.
+    /// Removes that file if it could not be replaced. Call it before each commit: the removal then
+    /// loses nothing, as the commit makes the file outdated. After an error, the next call retries.
     pub(crate) fn discard_old_file(&self, syncs: bool) {
         let is_replaced = match &*lock(&self.stored) {
             Stored { has_old_file: false, .. } => return,
