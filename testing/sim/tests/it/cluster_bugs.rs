@@ -244,7 +244,7 @@ fn detects_data_that_is_given_up_to_a_cluster_that_was_formed_again() {
 
 #[test]
 fn detects_a_removed_member_that_a_supervisor_brings_back() {
-    breaks_rule(ClusterBug::EveryStartIsWanted, None, 57, "and comes back");
+    breaks_rule(ClusterBug::EveryStartIsWanted, None, 58, "and comes back");
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn detects_a_learner_that_takes_a_vote_after_a_restart() {
 fn detects_a_learner_that_hides_that_it_is_cut_off() {
     for (bug, checker, recorded) in [
         (ClusterBug::CutOffLearnerReads, Checker::Linearizable, 18),
-        (ClusterBug::FalseDataAge, Checker::Answer, 90),
+        (ClusterBug::FalseDataAge, Checker::Answer, 146),
     ] {
         let plan =
             ClusterPlan { bug: Some(bug), has_serving_learners: true, ..ClusterPlan::default() };

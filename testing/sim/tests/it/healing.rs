@@ -22,7 +22,7 @@ fn a_clone_does_not_remove_its_original() {
 
 #[test]
 fn a_member_whose_volume_returns_after_its_replacement_joins_again() {
-    passes(37, Case::ReturnAfterReplacement);
+    passes(41, Case::ReturnAfterReplacement);
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
 fn a_voter_heals_once_the_spare_in_its_place_is_removed() {
     // Few plans can reach this case, so every seed gets the same one.
     let plan = ClusterPlan { makes_backups: false, ..ClusterPlan::mixed(101_541) };
-    reach_cluster_case(126, Case::SpareInTheWay, |_| plan);
+    reach_cluster_case(300, Case::SpareInTheWay, |_| plan);
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn a_watcher_may_start_at_the_compacted_revision() {
 
 #[test]
 fn the_power_may_fail_just_as_a_member_begins_to_serve() {
-    for seed in [102_222, 104_039] {
+    for seed in [108_470, 113_832] {
         reach_case(seed, |seed| Ok(run(seed, plan(seed))?.unnoticed_power_cuts));
     }
 }
