@@ -64,8 +64,12 @@ impl RaftLoop {
     /// Tells raft how many more bytes may be applied before they are synced.
     pub(super) fn limit_apply_ahead(&mut self) {
         // After a crash, a voter catches up before it serves. A serving learner may have only its
-        // disk then, and its reads must not go back in time.
-        let must_wait = self.is_sync_stalled() || self.context.is_serving_learner();
+        // disk then, and its reads must not go back in time. It can receive entries for apply before
+        // it has applied the one that makes it a learner.
+        let status = self.parts.raft.status();
+        let may_serve_as_learner =
+            self.context.limits.learner_serves_clients && !status.config.voters.contains(status.id);
+        let must_wait = self.is_sync_stalled() || may_serve_as_learner;
         let limit = if must_wait { 0 } else { self.options.log_memory.ahead_bytes };
         let raft = &mut self.parts.raft;
         let stable = raft.stable_index().unwrap_or(LogIndex::ZERO);

@@ -1,9 +1,11 @@
 //! A follower serves what a quorum has synced, while its own sync does not return.
 
+use pintle_env::SimDisk;
+use pintle_node::{Bootstrap, Member, Options};
 use pintle_proto::etcdserverpb::{AlarmRequest, InternalRaftRequest, PutRequest};
 use pintle_state::{MemberChange, MemberId};
 
-use super::cluster::TestCluster;
+use super::cluster::{TestCluster, url};
 
 /// Returns a cluster with its leader, and a follower whose next sync does not return.
 fn stalled_follower() -> (TestCluster, usize, usize) {
@@ -19,6 +21,13 @@ fn stalled_follower() -> (TestCluster, usize, usize) {
 
 fn run_for(cluster: &mut TestCluster, millis: u32) {
     (0..millis / 10).for_each(|_| cluster.step());
+}
+
+fn put_megabyte(cluster: &mut TestCluster, member: usize) {
+    let value = vec![0; 1_000_000].into();
+    let put = Some(PutRequest { key: "k".into(), value, ..Default::default() });
+    cluster.member(member).propose(InternalRaftRequest { put, ..Default::default() });
+    run_for(cluster, 50);
 }
 
 /// Ends the stall, and checks that these requests are answered only then.
@@ -49,10 +58,7 @@ fn reads_and_writes_are_answered_until_the_sync_counts_as_stalled() {
 fn at_most_eight_mebibytes_are_applied_ahead() {
     let (mut cluster, leader, follower) = stalled_follower();
     for _ in 0..12 {
-        let value = vec![0; 1_000_000].into();
-        let put = Some(PutRequest { key: "k".into(), value, ..Default::default() });
-        cluster.member(leader).propose(InternalRaftRequest { put, ..Default::default() });
-        run_for(&mut cluster, 50);
+        put_megabyte(&mut cluster, leader);
     }
     assert_eq!([leader, follower].map(|at| cluster.revisions()[at]), [13, 9]);
 }
@@ -72,6 +78,37 @@ fn a_change_of_the_members_is_not_applied_ahead() {
     let (mut cluster, _, follower) = stalled_follower();
     let change = cluster.member(follower).change_members(&MemberChange::Remove(MemberId(7)));
     assert_answered_after_sync(&mut cluster, follower, &[change]);
+}
+
+#[test]
+fn a_serving_learner_waits_for_its_sync_before_its_log_lists_it() {
+    let mut cluster = TestCluster::new(3);
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    let leader = cluster.leader().expect("there is a leader");
+    // These need several messages, and only the first one has a change of the members.
+    (0..3).for_each(|_| put_megabyte(&mut cluster, leader));
+    let (id, peer_urls) = (MemberId(7), vec![url(3)]);
+    let learner = Member { id, peer_urls, is_learner: true, ..Member::default() };
+    let added = cluster.member(leader).change_members(&MemberChange::Add(learner));
+    cluster.run_until("the addition", |it| it.outcomes.contains_key(&added));
+
+    let cluster_id = cluster.member(leader).cluster_id();
+    let members = cluster.member(leader).views().members.list();
+    let options = Options {
+        name: "m3".to_owned(),
+        bootstrap: Some(Bootstrap::Join { cluster_id, member_id: id.0, members }),
+        learner_serves_clients: true,
+        ..cluster.members[leader].options.clone()
+    };
+    cluster.add(SimDisk::new(3), options);
+    cluster.member(3).sync_inline(false);
+    for step in 0..100 {
+        cluster.members[3].is_stalled = step % 5 != 0;
+        cluster.step();
+        assert!(!cluster.member(3).is_ahead_of_log());
+    }
+    assert_eq!(cluster.revisions(), [4; 4]);
+    assert_eq!(cluster.member(3).raft().first_index.0, 1, "the learner has got no snapshot");
 }
 
 #[test]
