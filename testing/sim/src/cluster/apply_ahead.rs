@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use pintle_node::Stepped;
+use pintle_node::{MemberId, Stepped};
 use pintle_proto::raftpb::{Message, MessageType};
 
 use super::Cluster;
@@ -45,10 +45,15 @@ impl Cluster {
         self.hosts[host].member.as_ref().is_some_and(Stepped::is_ahead_of_log)
     }
 
-    /// Checks that a serving learner shows nothing that it could lose in a crash.
+    /// Checks that a serving learner shows nothing that it could lose in a crash. That includes the
+    /// time before it has applied the entry that adds it.
     pub(super) fn check_learner_is_not_ahead(&self, host: HostIndex) -> CheckResult {
         let machine = &self.hosts[host];
-        let is_learner = machine.member.as_ref().is_some_and(|member| member.raft().is_learner);
+        let is_learner = machine.member.as_ref().is_some_and(|member| {
+            let status = member.raft();
+            !status.config.voters.contains(status.id)
+                && !member.views().members.is_removed(MemberId(machine.id))
+        });
         let serves = is_learner && machine.options.learner_serves_clients;
         ensure(!serves || !self.is_ahead_of_log(host), Checker::State, || {
             format!("the learner {:x} has applied entries that it has not synced", machine.id)

@@ -88,7 +88,8 @@ struct Process {
     next_step: Duration,
     /// The time until which the thread that uploads hangs.
     stalled_until: Duration,
-    /// Its recent commit indexes, each with its time.
+    next_check: Duration,
+    /// Its recent commit indexes, each with the time that the member's clock showed.
     commits: VecDeque<(Duration, u64)>,
 }
 
@@ -168,6 +169,7 @@ impl Backups {
             log_interval,
             next_step: Duration::ZERO,
             stalled_until: Duration::ZERO,
+            next_check: Duration::ZERO,
             commits: VecDeque::new(),
         }
     }
@@ -299,7 +301,9 @@ impl Cluster {
         }
         // A member reports the health that its supervisor has last seen.
         let checked = match machine.next_supervision == now + STEP_INTERVAL {
-            true => backups.check_and_disturb(&mut process, member, is_calm),
+            true => {
+                backups.check_and_disturb(&mut process, member, machine.clock.read(now), is_calm)
+            }
             false => Ok(()),
         };
         backups.processes.insert(host, process);

@@ -8,10 +8,12 @@ use pintle_node::Stepped;
 
 use super::restores::failure;
 use super::{Backups, MAX_SKEW, Process};
+use crate::cluster::event_queue::HostIndex;
 use crate::member_clock::WALL_CLOCK_START;
 use crate::violation::{CheckResult, Checker, ensure};
 
-/// The most by which a backup that counts as healthy may be behind its member.
+/// The most by which a backup that counts as healthy may be behind its member. The member can only
+/// measure this by its own clock, which may run slow.
 const MAX_LAG: Duration = Duration::from_secs(10);
 /// The limit from which `diagnose` warns.
 const MAX_OVERDUE: Duration = Duration::from_secs(5);
@@ -27,13 +29,15 @@ pub(super) struct Faults {
     pub(super) lost_at: Option<Duration>,
     /// The end of the last stall.
     pub(super) stalled_until: Duration,
+    /// The end of the last pause of a whole process that uploads.
+    paused_until: Duration,
 }
 
 impl Faults {
     pub(super) fn new(random: &mut Random) -> Self {
         let [has_wrong_clocks, loses_objects, has_stalls] = [(); 3].map(|()| random.chance(1, 3));
-        let (lost_at, stalled_until) = (None, Duration::ZERO);
-        Self { has_wrong_clocks, loses_objects, has_stalls, lost_at, stalled_until }
+        let (lost_at, stalled_until, paused_until) = (None, Duration::ZERO, Duration::ZERO);
+        Self { has_wrong_clocks, loses_objects, has_stalls, lost_at, stalled_until, paused_until }
     }
 }
 
@@ -49,23 +53,34 @@ impl Backups {
         }
     }
 
+    /// Notes that the process of a host does not run until this time.
+    pub(in crate::cluster) fn note_pause(&mut self, host: HostIndex, until: Duration) {
+        if self.processes.get(&host).is_some_and(|process| process.shipper.is_some()) {
+            self.faults.paused_until = self.faults.paused_until.max(until);
+        }
+    }
+
     /// Once in each interval, checks the health that a member reports, and may cause a fault.
     pub(super) fn check_and_disturb(
         &mut self,
         process: &mut Process,
         member: &Stepped,
+        member_time: Duration,
         is_calm: bool,
     ) -> CheckResult {
         let now = self.clock.now();
-        if process.commits.back().is_some_and(|(time, _)| now < *time + INTERVAL) {
+        if now < process.next_check {
             return Ok(());
         }
         let raft = member.raft();
         if raft.soft_state.leader.is_none() {
             return Ok(());
         }
-        process.commits.push_back((now, raft.hard_state.commit.0));
-        if let Some((_, index)) = process.commits.pop_front_if(|(time, _)| *time + MAX_LAG <= now) {
+        process.next_check = now + INTERVAL;
+        process.commits.push_back((member_time, raft.hard_state.commit.0));
+        let due = process.commits.partition_point(|(time, _)| *time + MAX_LAG <= member_time);
+        let newest_due = process.commits.drain(..due).next_back();
+        if let Some((_, index)) = newest_due {
             self.check_health(process, member, index)?;
         }
         if is_calm || process.shipper.is_none() {
@@ -87,9 +102,9 @@ impl Backups {
     fn check_health(&mut self, process: &Process, member: &Stepped, index: u64) -> CheckResult {
         let health = member.backup_health(process.target);
         // Only an uploader that runs looks for lost objects, every few seconds.
-        let Faults { lost_at, stalled_until, .. } = self.faults;
+        let runs_since = self.faults.stalled_until.max(self.faults.paused_until);
         let is_new_loss =
-            lost_at.is_some_and(|at| self.clock.now() < at.max(stalled_until) + MAX_LAG);
+            self.faults.lost_at.is_some_and(|at| self.clock.now() < at.max(runs_since) + MAX_LAG);
         if health.restorable_index.is_none() || health.overdue > MAX_OVERDUE || is_new_loss {
             return Ok(());
         }
