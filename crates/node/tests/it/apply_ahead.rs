@@ -81,11 +81,11 @@ fn a_change_of_the_members_is_not_applied_ahead() {
 }
 
 #[test]
-fn a_serving_learner_waits_for_its_sync_before_its_log_lists_it() {
+fn a_joining_learner_that_will_serve_applies_nothing_ahead_of_its_sync() {
     let mut cluster = TestCluster::new(3);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
     let leader = cluster.leader().expect("there is a leader");
-    // These need several messages, and only the first one has a change of the members.
+    // These puts need several messages, and only the first one has a change of the members.
     (0..3).for_each(|_| put_megabyte(&mut cluster, leader));
     let (id, peer_urls) = (MemberId(7), vec![url(3)]);
     let learner = Member { id, peer_urls, is_learner: true, ..Member::default() };
