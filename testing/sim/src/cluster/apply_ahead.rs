@@ -45,16 +45,17 @@ impl Cluster {
         self.hosts[host].member.as_ref().is_some_and(Stepped::is_ahead_of_log)
     }
 
-    /// Checks that a serving learner shows nothing that it could lose in a crash. That includes the
-    /// time before it has applied the entry that adds it.
+    /// Checks that a serving learner applies only what it has synced, also while it joins and does
+    /// not know its role yet.
     pub(super) fn check_learner_is_not_ahead(&self, host: HostIndex) -> CheckResult {
         let machine = &self.hosts[host];
-        let is_learner = machine.member.as_ref().is_some_and(|member| {
+        // A voter can be ahead when it applies its own removal.
+        let may_be_learner = machine.member.as_ref().is_some_and(|member| {
             let status = member.raft();
             !status.config.voters.contains(status.id)
                 && !member.views().members.is_removed(MemberId(machine.id))
         });
-        let serves = is_learner && machine.options.learner_serves_clients;
+        let serves = may_be_learner && machine.options.learner_serves_clients;
         ensure(!serves || !self.is_ahead_of_log(host), Checker::State, || {
             format!("the learner {:x} has applied entries that it has not synced", machine.id)
         })

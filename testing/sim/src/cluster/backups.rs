@@ -15,6 +15,7 @@ use pintle_backup::{
 use pintle_env::{Clock as _, ManualClock, Random};
 use pintle_node::{BackupEvent, BackupTargetId, Image, PendingImage, Stepped};
 
+use super::cases::Case;
 use super::event_queue::HostIndex;
 use super::supervision::STEP_INTERVAL;
 use super::{Cluster, ClusterBug};
@@ -299,6 +300,9 @@ impl Cluster {
             let request = pintle_node::no_op_request();
             self.committed_state.record_proposal(member.propose(request.clone()), request)?;
         }
+        let is_overdue = !member.backup_health(process.target).overdue.is_zero();
+        let is_on_slow_clock = is_overdue && machine.clock.is_slow();
+        self.report.cases.record_if(is_on_slow_clock, Case::OverdueOnSlowClock);
         // A member reports the health that its supervisor has last seen.
         let checked = match machine.next_supervision == now + STEP_INTERVAL {
             true => {

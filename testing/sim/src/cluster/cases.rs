@@ -44,6 +44,10 @@ cases! {
     LearnerAnswer,
     /// One that is cut off refuses it.
     LearnerRefusal,
+    /// The process of an uploader is paused soon after the target has lost an object.
+    UploaderPausedAfterLoss,
+    /// A member with a slow clock reports that its backup is overdue.
+    OverdueOnSlowClock,
     /// A voter is started for the first time after the last fault.
     VoterAddedLate,
     /// A leader hands over to a member with a higher `--leader-priority`.

@@ -74,6 +74,10 @@ impl HostClock {
         self.since + Duration::from_micros((ahead * 1000).div_ceil(self.permille))
     }
 
+    pub(super) fn is_slow(&self) -> bool {
+        self.permille < 1000
+    }
+
     /// Changes the speed from now on.
     pub(super) fn set_speed(&mut self, now: Duration, permille: u64) {
         (self.shown, self.since) = (self.read(now), now);

@@ -118,9 +118,7 @@ impl Cluster {
         self.report.pauses += 1;
         let until = self.now() + pause;
         self.hosts[host].paused_until = Some(until);
-        if let Some(backups) = &mut self.backups {
-            backups.note_pause(host, until);
-        }
+        self.pause_backups(host, until);
         let incarnation = self.hosts[host].incarnation;
         self.events.schedule_at(until, Event::Resume { host, incarnation });
     }

@@ -70,16 +70,14 @@ fn backups_are_checked_after_an_uploader_that_hangs_late_has_resumed() {
     reach_case(8579, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.stalls));
 }
 
-/// The clock of a member runs at half speed while the uploader hangs.
 #[test]
 fn a_member_measures_the_lag_of_its_backup_by_its_own_clock() {
-    run_plans(79_795_342..79_795_343, ClusterPlan::mixed);
+    reach_cluster_case(79_795_342, Case::OverdueOnSlowClock, ClusterPlan::mixed);
 }
 
-/// The target loses the only base, and then the process of the uploader is paused.
 #[test]
 fn a_paused_uploader_gets_time_to_notice_a_lost_object() {
-    run_plans(79_796_594..79_796_595, ClusterPlan::mixed);
+    reach_cluster_case(79_796_594, Case::UploaderPausedAfterLoss, ClusterPlan::mixed);
 }
 
 /// A wiped member is killed while it records its loss, and later loses power.

@@ -8,6 +8,8 @@ use pintle_node::Stepped;
 
 use super::restores::failure;
 use super::{Backups, MAX_SKEW, Process};
+use crate::cluster::Cluster;
+use crate::cluster::cases::Case;
 use crate::cluster::event_queue::HostIndex;
 use crate::member_clock::WALL_CLOCK_START;
 use crate::violation::{CheckResult, Checker, ensure};
@@ -25,19 +27,55 @@ pub(super) struct Faults {
     pub(super) has_wrong_clocks: bool,
     loses_objects: bool,
     has_stalls: bool,
-    /// The time of the last loss of an object.
-    pub(super) lost_at: Option<Duration>,
+    /// The time by which the members must have noticed the last loss of an object.
+    loss_deadline: Option<Duration>,
     /// The end of the last stall.
     pub(super) stalled_until: Duration,
-    /// The end of the last pause of a whole process that uploads.
-    paused_until: Duration,
+    /// The end of the last stall, or of the last pause of a whole process that uploads.
+    resumes_at: Duration,
 }
 
 impl Faults {
     pub(super) fn new(random: &mut Random) -> Self {
         let [has_wrong_clocks, loses_objects, has_stalls] = [(); 3].map(|()| random.chance(1, 3));
-        let (lost_at, stalled_until, paused_until) = (None, Duration::ZERO, Duration::ZERO);
-        Self { has_wrong_clocks, loses_objects, has_stalls, lost_at, stalled_until, paused_until }
+        let (loss_deadline, stalled_until, resumes_at) = Default::default();
+        Self {
+            has_wrong_clocks,
+            loses_objects,
+            has_stalls,
+            loss_deadline,
+            stalled_until,
+            resumes_at,
+        }
+    }
+
+    pub(super) fn has_lost_objects(&self) -> bool {
+        self.loss_deadline.is_some()
+    }
+
+    /// Returns whether the members may not have noticed the last loss yet.
+    fn is_loss_new(&self, now: Duration) -> bool {
+        self.loss_deadline.is_some_and(|deadline| now < deadline)
+    }
+
+    /// Notes that an uploader does not run until this time, and so finds no lost objects.
+    fn note_interruption(&mut self, now: Duration, until: Duration) {
+        self.resumes_at = self.resumes_at.max(until);
+        if self.is_loss_new(now) {
+            self.loss_deadline = self.loss_deadline.max(Some(until + MAX_LAG));
+        }
+    }
+}
+
+impl Cluster {
+    /// Tells the check of the backups that the process of a host does not run until this time.
+    pub(in crate::cluster) fn pause_backups(&mut self, host: HostIndex, until: Duration) {
+        let now = self.now();
+        let Some(Backups { processes, faults, .. }) = &mut self.backups else { return };
+        if processes.get(&host).is_some_and(|process| process.shipper.is_some()) {
+            self.report.cases.record_if(faults.is_loss_new(now), Case::UploaderPausedAfterLoss);
+            faults.note_interruption(now, until);
+        }
     }
 }
 
@@ -50,13 +88,6 @@ impl Backups {
             3 => WALL_CLOCK_START + error,
             4 => WALL_CLOCK_START - error,
             _ => WALL_CLOCK_START + skew,
-        }
-    }
-
-    /// Notes that the process of a host does not run until this time.
-    pub(in crate::cluster) fn note_pause(&mut self, host: HostIndex, until: Duration) {
-        if self.processes.get(&host).is_some_and(|process| process.shipper.is_some()) {
-            self.faults.paused_until = self.faults.paused_until.max(until);
         }
     }
 
@@ -87,12 +118,13 @@ impl Backups {
             return Ok(());
         }
         if self.faults.loses_objects && self.random.chance(1, 8) && self.target.lose_object() {
-            self.faults.lost_at = Some(now);
+            self.faults.loss_deadline = Some(now.max(self.faults.resumes_at) + MAX_LAG);
             self.report.lost_objects += 1;
         }
         if self.faults.has_stalls && self.random.chance(1, 6) {
             process.stalled_until = now + Duration::from_millis(self.random.below(30_000));
             self.faults.stalled_until = self.faults.stalled_until.max(process.stalled_until);
+            self.faults.note_interruption(now, process.stalled_until);
             self.report.stalls += 1;
         }
         Ok(())
@@ -101,10 +133,7 @@ impl Backups {
     /// Checks that a restore reaches an index, if the member reports a healthy backup.
     fn check_health(&mut self, process: &Process, member: &Stepped, index: u64) -> CheckResult {
         let health = member.backup_health(process.target);
-        // Only an uploader that runs looks for lost objects, every few seconds.
-        let runs_since = self.faults.stalled_until.max(self.faults.paused_until);
-        let is_new_loss =
-            self.faults.lost_at.is_some_and(|at| self.clock.now() < at.max(runs_since) + MAX_LAG);
+        let is_new_loss = self.faults.is_loss_new(self.clock.now());
         if health.restorable_index.is_none() || health.overdue > MAX_OVERDUE || is_new_loss {
             return Ok(());
         }
@@ -120,7 +149,7 @@ impl Backups {
     /// Returns the objects that `backup list` shows.
     pub(super) fn read_catalog(&self) -> CheckResult<Catalog> {
         let mut catalog = Catalog::read(&self.store).map_err(failure)?;
-        if self.faults.lost_at.is_some() {
+        if self.faults.has_lost_objects() {
             catalog.forget_broken_bases(&self.store).map_err(failure)?;
         }
         Ok(catalog)

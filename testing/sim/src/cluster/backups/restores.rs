@@ -49,7 +49,7 @@ impl Backups {
         let verified = verified.map_err(failure)?;
         self.report.compared_bases += verified.compared_bases as u64;
         let is_lost = |problem: &Error| {
-            self.faults.lost_at.is_some()
+            self.faults.has_lost_objects()
                 && matches!(problem, Error::Missing(_) | Error::MissingSegments { .. })
         };
         ensure(verified.problems.iter().all(is_lost), Checker::Backup, || format!("{verified:?}"))
