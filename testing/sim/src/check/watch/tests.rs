@@ -106,6 +106,9 @@ fn checks_cancellations_by_compaction() {
     let until = Some(5);
     check_watch(&watcher(vec![from(2), compacted(3)]), &replay(3), until)
         .expect("it needs compacted events");
+    check_watch(&watcher(vec![from(1), compacted(2)]), &replay(3), until)
+        .expect("as in etcd, the first revision counts although it has no events");
+    breaks(vec![from(2), compacted(2)], Rule::WatchCompacted);
     breaks(vec![from(2), events(50, &[2, 3]), compacted(3)], Rule::WatchCompacted);
     breaks(vec![from(2), compacted(4)], Rule::WatchCompacted);
 }
