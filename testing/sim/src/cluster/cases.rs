@@ -76,6 +76,8 @@ cases! {
     CloneAmongEmptyMembers,
     /// A member without data gets a member list while a `CORRUPT` alarm names one that runs.
     AlarmDuringHealing,
+    /// Such an alarm is disarmed and raised again while that member asks the others.
+    AlarmRaisedAgain,
     /// A member finds its id replaced, and joins again.
     ReturnAfterReplacement,
     /// A member that an operator has removed exits.

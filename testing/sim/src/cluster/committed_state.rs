@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use pintle_node::{Member, MemberId};
-use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use pintle_proto::raftpb::{Entry, EntryType, Message, MessageType};
 use pintle_raft::StateRole;
 use pintle_state::Rejected;
@@ -33,6 +34,8 @@ pub(super) struct CommittedState {
     pub(super) ended: Vec<i64>,
     pub(super) compactions: u64,
     pub(super) changes: u64,
+    /// The index of the last entry that has disarmed a `CORRUPT` alarm, by the id of the member.
+    pub(super) disarmed_at: BTreeMap<u64, u64>,
     /// The latest time up to which expired keys of the v2 API were removed, in nanoseconds.
     pub(super) v2_expired_until: i64,
 }
@@ -50,6 +53,7 @@ impl CommittedState {
             ended: Vec::new(),
             compactions: 0,
             changes: 0,
+            disarmed_at: BTreeMap::new(),
             v2_expired_until: 0,
         })
     }
@@ -165,6 +169,12 @@ impl CommittedState {
     ) -> CheckResult {
         let id = request.header.as_ref().map_or(0, |header| header.id);
         self.compactions += u64::from(reply == Ok(ModelReply::Compaction));
+        let is_corrupt = |it: &&AlarmRequest| it.alarm() == AlarmType::Corrupt;
+        if let Some(alarm) = request.alarm.as_ref().filter(is_corrupt)
+            && alarm.action() == AlarmAction::Deactivate
+        {
+            self.disarmed_at.insert(alarm.member_id, index);
+        }
         let plain = InternalRaftRequest { header: None, ..request };
         match self.proposals.get(&id) {
             Some(proposed) => ensure(*proposed == plain, Checker::Log, || {

@@ -80,6 +80,11 @@ fn a_paused_uploader_gets_time_to_notice_a_lost_object() {
     reach_cluster_case(79_796_594, Case::UploaderPausedAfterLoss, ClusterPlan::mixed);
 }
 
+#[test]
+fn a_member_may_join_between_two_alarms() {
+    reach_cluster_case(79_802_983, Case::AlarmRaisedAgain, ClusterPlan::mixed);
+}
+
 /// A wiped member is killed while it records its loss, and later loses power.
 #[test]
 fn a_member_that_has_given_up_its_id_joins_again() {

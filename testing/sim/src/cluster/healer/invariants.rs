@@ -37,16 +37,36 @@ pub(in crate::cluster) struct IdHistory {
     pub(in crate::cluster) are_founders_wiped: bool,
 }
 
-/// The other members that ran under a `CORRUPT` alarm when a round of questions began, each with
-/// its host and incarnation.
+/// The other members that ran under a `CORRUPT` alarm when a round of questions began.
 #[derive(Debug)]
-pub(super) struct RunningSuspects(Vec<(HostIndex, u64)>);
+pub(super) struct RunningSuspects {
+    /// Their hosts and incarnations.
+    processes: Vec<(HostIndex, u64)>,
+    /// The last committed index at that time.
+    committed: u64,
+}
 
 impl Cluster {
     pub(super) fn running_suspects(&self, host: HostIndex) -> RunningSuspects {
         let others =
             (0..self.hosts.len()).filter(|other| *other != host && self.is_suspect(*other));
-        RunningSuspects(others.map(|other| (other, self.hosts[other].incarnation)).collect())
+        let processes = others.map(|other| (other, self.hosts[other].incarnation)).collect();
+        RunningSuspects { processes, committed: self.committed_state.committed() }
+    }
+
+    /// Returns whether one of the suspects has run under its alarm during the whole round.
+    fn has_lasting_alarm(&mut self, suspects: &RunningSuspects) -> bool {
+        let mut lasts = false;
+        for &(host, incarnation) in &suspects.processes {
+            if self.hosts[host].incarnation == incarnation && self.is_suspect(host) {
+                // A late proposal can raise an alarm again after the member has seen it disarmed.
+                let disarmed_at = self.committed_state.disarmed_at.get(&self.hosts[host].id);
+                let was_disarmed = disarmed_at.is_some_and(|index| *index > suspects.committed);
+                self.report.cases.record_if(was_disarmed, Case::AlarmRaisedAgain);
+                lasts |= !was_disarmed;
+            }
+        }
+        lasts
     }
 
     fn is_suspect(&self, host: HostIndex) -> bool {
@@ -72,10 +92,7 @@ impl Cluster {
             return Ok(());
         }
         let has_quorum = answers.quorum.is_ok();
-        let is_unchanged = |(other, incarnation): &(HostIndex, u64)| {
-            self.hosts[*other].incarnation == *incarnation && self.is_suspect(*other)
-        };
-        let has_alarm = has_quorum && suspects.0.iter().any(is_unchanged);
+        let has_alarm = has_quorum && self.has_lasting_alarm(suspects);
         let healer = &self.healers[host];
         let is_twin = |other: HostIndex| {
             self.healers[other].policy.name == healer.policy.name && self.hosts[other].is_running()
