@@ -3,9 +3,11 @@
 //! Long run: `PINTLE_ROUNDS=500 cargo test --release -p pintle-e2e differential --
 //! --include-ignored`.
 
-use pintle_e2e::{Client, Member, RequestGenerator, RequestMix, Server, TempDir};
+use pintle_e2e::{Client, Member, Request, RequestGenerator, RequestMix, Server, TempDir};
 use pintle_env::Random;
-use pintle_proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashRequest, PutRequest};
+use pintle_proto::etcdserverpb::{
+    AuthStatusRequest, CompactionRequest, HashKvRequest, HashRequest, PutRequest,
+};
 
 use crate::etcd_tools::log_entries;
 
@@ -84,12 +86,22 @@ fn compare(pintle: &Server, etcd: &Server, seed: u64, mix: RequestMix) -> (TestS
             ours.client.call(&pintle_e2e::all_keys(0)),
         );
         generator.observe(&request, &answer);
+        if is_logged_only_by_etcd(&request) {
+            // This takes its place in the log, so that the indexes in the status stay equal.
+            ours.client.call(&AuthStatusRequest {}).unwrap();
+        }
         if number == count / 2 {
             ours.restart(pintle);
             theirs.restart(etcd);
         }
     }
     (ours, theirs)
+}
+
+/// Returns whether a request is an invalid grant, which pintle refuses without a log entry.
+fn is_logged_only_by_etcd(request: &Request) -> bool {
+    matches!(request, Request::RoleGrantPermission(grant)
+        if pintle_state::check_granted_permission(grant.perm.as_ref()).is_err())
 }
 
 /// Compares data that clients cannot read by the hash of the whole db, after a finished compaction.
