@@ -28,8 +28,6 @@ var warningsOfDisturbances = []string{
 	"simple token is not cryptographically signed", "Health check error",
 	"Running http and grpc server on single port", "--backup-retention is less than an hour",
 	"failed to publish local member",
-	// Messages to a starting member pile up until it serves its peer port.
-	"dropped internal Raft message",
 	// A member is away.
 	"TCP streaming connection with remote peer", "peer became inactive", "failed to get version",
 	"prober detected unhealthy status", "cannot reach a member", "rejected connection on",
