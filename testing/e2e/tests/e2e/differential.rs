@@ -87,7 +87,7 @@ fn compare(pintle: &Server, etcd: &Server, seed: u64, mix: RequestMix) -> (TestS
         );
         generator.observe(&request, &answer);
         if is_logged_only_by_etcd(&request) {
-            // This takes its place in the log, so that the indexes in the status stay equal.
+            // AuthStatus adds a log entry in place of the grant, so the raft indexes stay equal.
             ours.client.call(&AuthStatusRequest {}).unwrap();
         }
         if number == count / 2 {

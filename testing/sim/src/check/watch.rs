@@ -120,8 +120,8 @@ impl<'a> WatchCheck<'a> {
                     0 => revision + 1,
                     start => *start,
                 };
-                let first = start.max(self.replay.first_revision + 1);
-                let before = |change: &&Change| change.kv.mod_revision < first;
+                let first_known = start.max(self.replay.first_revision + 1);
+                let before = |change: &&Change| change.kv.mod_revision < first_known;
                 self.next = Some(self.wanted.partition_point(before));
                 (self.needs, self.fragment, self.cancelled) = (start, false, false);
                 Ok(())

@@ -301,7 +301,8 @@ impl Cluster {
             self.committed_state.record_proposal(member.propose(request.clone()), request)?;
         }
         let is_overdue = !member.backup_health(process.target).overdue.is_zero();
-        let is_on_slow_clock = is_overdue && machine.clock.is_slow();
+        let is_on_slow_clock =
+            is_overdue && machine.clock.is_slow() && now < backups.faults.stalled_until;
         self.report.cases.record_if(is_on_slow_clock, Case::OverdueOnSlowClock);
         // A member reports the health that its supervisor has last seen.
         let checked = match machine.next_supervision == now + STEP_INTERVAL {

@@ -46,7 +46,7 @@ cases! {
     LearnerRefusal,
     /// The process of an uploader is paused soon after the target has lost an object.
     UploaderPausedAfterLoss,
-    /// A member with a slow clock reports that its backup is overdue.
+    /// A member with a slow clock reports that its backup is overdue, while an uploader hangs.
     OverdueOnSlowClock,
     /// A voter is started for the first time after the last fault.
     VoterAddedLate,
@@ -76,8 +76,8 @@ cases! {
     CloneAmongEmptyMembers,
     /// A member without data gets a member list while a `CORRUPT` alarm names one that runs.
     AlarmDuringHealing,
-    /// Such an alarm is disarmed and raised again while that member asks the others.
-    AlarmRaisedAgain,
+    /// That member heals, because it has asked just before the alarm was raised a second time.
+    HealingBetweenAlarms,
     /// A member finds its id replaced, and joins again.
     ReturnAfterReplacement,
     /// A member that an operator has removed exits.

@@ -118,7 +118,7 @@ impl Cluster {
         self.report.pauses += 1;
         let until = self.now() + pause;
         self.hosts[host].paused_until = Some(until);
-        self.pause_backups(host, until);
+        self.note_uploader_pause(host, until);
         let incarnation = self.hosts[host].incarnation;
         self.events.schedule_at(until, Event::Resume { host, incarnation });
     }

@@ -23,6 +23,7 @@ const MAX_OVERDUE: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The kinds of faults that a seed has, and those that have occurred.
+#[derive(Default)]
 pub(super) struct Faults {
     pub(super) has_wrong_clocks: bool,
     loses_objects: bool,
@@ -38,15 +39,7 @@ pub(super) struct Faults {
 impl Faults {
     pub(super) fn new(random: &mut Random) -> Self {
         let [has_wrong_clocks, loses_objects, has_stalls] = [(); 3].map(|()| random.chance(1, 3));
-        let (loss_deadline, stalled_until, resumes_at) = Default::default();
-        Self {
-            has_wrong_clocks,
-            loses_objects,
-            has_stalls,
-            loss_deadline,
-            stalled_until,
-            resumes_at,
-        }
+        Self { has_wrong_clocks, loses_objects, has_stalls, ..Self::default() }
     }
 
     pub(super) fn has_lost_objects(&self) -> bool {
@@ -69,7 +62,7 @@ impl Faults {
 
 impl Cluster {
     /// Tells the check of the backups that the process of a host does not run until this time.
-    pub(in crate::cluster) fn pause_backups(&mut self, host: HostIndex, until: Duration) {
+    pub(in crate::cluster) fn note_uploader_pause(&mut self, host: HostIndex, until: Duration) {
         let now = self.now();
         let Some(Backups { processes, faults, .. }) = &mut self.backups else { return };
         if processes.get(&host).is_some_and(|process| process.shipper.is_some()) {

@@ -54,19 +54,12 @@ impl Cluster {
         RunningSuspects { processes, committed: self.committed_state.committed() }
     }
 
-    /// Returns whether one of the suspects has run under its alarm during the whole round.
-    fn has_lasting_alarm(&mut self, suspects: &RunningSuspects) -> bool {
-        let mut lasts = false;
-        for &(host, incarnation) in &suspects.processes {
-            if self.hosts[host].incarnation == incarnation && self.is_suspect(host) {
-                // A late proposal can raise an alarm again after the member has seen it disarmed.
-                let disarmed_at = self.committed_state.disarmed_at.get(&self.hosts[host].id);
-                let was_disarmed = disarmed_at.is_some_and(|index| *index > suspects.committed);
-                self.report.cases.record_if(was_disarmed, Case::AlarmRaisedAgain);
-                lasts |= !was_disarmed;
-            }
-        }
-        lasts
+    /// Returns the ids of the suspects that still run, and are still named by an alarm.
+    fn remaining_suspects(&self, suspects: &RunningSuspects) -> Vec<u64> {
+        let remaining = suspects.processes.iter().filter(|(host, incarnation)| {
+            self.hosts[*host].incarnation == *incarnation && self.is_suspect(*host)
+        });
+        remaining.map(|(host, _)| self.hosts[*host].id).collect()
     }
 
     fn is_suspect(&self, host: HostIndex) -> bool {
@@ -92,7 +85,13 @@ impl Cluster {
             return Ok(());
         }
         let has_quorum = answers.quorum.is_ok();
-        let has_alarm = has_quorum && self.has_lasting_alarm(suspects);
+        let suspect_ids = if has_quorum { self.remaining_suspects(suspects) } else { Vec::new() };
+        // A late proposal can raise an alarm again after the member has seen it disarmed.
+        let was_seen_disarmed = |id: &u64| {
+            self.committed_state.disarmed_at.get(id).is_some_and(|at| *at > suspects.committed)
+                && answers.quorum.as_ref().is_ok_and(|it| !it.corrupt.contains(&MemberId(*id)))
+        };
+        let has_alarm = !suspect_ids.iter().all(was_seen_disarmed);
         let healer = &self.healers[host];
         let is_twin = |other: HostIndex| {
             self.healers[other].policy.name == healer.policy.name && self.hosts[other].is_running()
@@ -127,6 +126,7 @@ impl Cluster {
             }
             Action::AddLearner | Action::Update(_) | Action::StartAsAdded(_) => {}
         }
+        self.report.cases.record_if(!suspect_ids.is_empty(), Case::HealingBetweenAlarms);
         let starts = matches!(action, Action::Start(_));
         check(!(starts && healer.is_clone), "is a clone, and starts with the id of its original")?;
         check(!healer.is_dismissed, "was removed by an operator, and comes back")?;
