@@ -107,6 +107,8 @@ pub(crate) struct Supervisor {
     settings: Settings,
     peers: PeerTable,
     syncs: SyncComparison,
+    /// The earliest time at which this leader asks the voters again because its log is slow.
+    next_slow_log_check: Duration,
     /// The time of the last check of this leader, and its commit index then.
     last_check: Option<(Duration, u64)>,
     /// The commit index at the check before that. A member that lacks this entry is behind.
@@ -146,6 +148,7 @@ impl Supervisor {
             // Steps may be a tick apart.
             peers: PeerTable::new(CHECK_INTERVAL.max(settings.tick) * 3),
             syncs: SyncComparison::new(settings.election_timeout),
+            next_slow_log_check: Duration::ZERO,
             last_check: None,
             needed_index: 0,
             next_warning: Duration::ZERO,

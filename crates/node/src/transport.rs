@@ -103,6 +103,12 @@ pub trait PeerTransport: Send + Sync + 'static {
     /// not connected.
     fn active_for(&self, id: u64) -> Option<Duration>;
 
+    /// Returns whether the streams from a member have missed a heartbeat. This hints at a cut link
+    /// some seconds before they end. By default none has.
+    fn has_missed_heartbeat(&self, _id: u64) -> bool {
+        false
+    }
+
     /// Returns whether a member has connected to a peer URL of this one. By default all have.
     fn is_reached_by(&self, _id: u64) -> bool {
         true

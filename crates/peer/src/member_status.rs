@@ -60,6 +60,9 @@ struct StatusJson {
     /// The members to which it is connected.
     #[serde(skip_serializing_if = "Option::is_none")]
     reaches: Option<Vec<String>>,
+    /// The connected members whose streams have just missed a heartbeat.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    silent: Vec<String>,
     /// Its role for each target of backups, by a hash of the target's URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     backups: BTreeMap<String, String>,
@@ -104,6 +107,7 @@ pub(crate) fn encode_with(status: &PeerStatus, report: Option<&PeerReport>) -> S
         log_sync_micros: report.and_then(|it| it.sync_duration?.as_micros().try_into().ok()),
         has_slow_disk: report.and_then(|it| it.has_slow_disk),
         reaches: reaches.map(|ids| ids.iter().map(|id| format!("{id:x}")).collect()),
+        silent: report.iter().flat_map(|it| &it.silent).map(|id| format!("{id:x}")).collect(),
         backups: roles.map(|(place, role)| (place.clone(), encode_role(role))).collect(),
         restorable_indexes: report.map(|it| it.restorable_indexes.clone()).unwrap_or_default(),
         backup_histories: report.map(|it| it.backup_histories.clone()).unwrap_or_default(),
@@ -156,6 +160,7 @@ pub(crate) fn decode_report(body: &[u8], cluster_id: u64) -> Option<PeerReport> 
         has_slow_disk: json.has_slow_disk,
         sync_duration: json.log_sync_micros.map(Duration::from_micros),
         reaches: json.reaches.and_then(parse),
+        silent: parse(json.silent).unwrap_or_default(),
         backups: json.backups.into_iter().filter_map(decode_role).collect(),
         restorable_indexes: json.restorable_indexes,
         backup_histories: json.backup_histories,
@@ -241,6 +246,7 @@ mod tests {
             has_slow_disk: Some(true),
             sync_duration: Some(Duration::from_micros(70)),
             reaches: Some(vec![1, u64::MAX]),
+            silent: vec![u64::MAX],
             backups: [("a".into(), BackupRole::Shipping(5)), ("b".into(), BackupRole::Unable)]
                 .into(),
             restorable_indexes: [("a".into(), 9)].into(),

@@ -22,6 +22,9 @@ use crate::stream_writer::{PushResult, StreamWriter};
 
 /// The shortest time between two warnings about dropped messages, which come by the thousand.
 const DROP_LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// The time after which a heartbeat counts as missed. Idle streams carry one every 1.67 seconds,
+/// unless they come from an etcd with a longer `--raft-read-timeout`.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
 
 /// Another member.
 pub(crate) struct RemotePeer {
@@ -63,6 +66,8 @@ pub(crate) struct RemotePeer {
 struct ActiveStreams {
     count: usize,
     since: Option<Instant>,
+    /// The last time at which one of them was connected, or has delivered data.
+    heard_at: Option<Instant>,
 }
 
 impl RemotePeer {
@@ -249,6 +254,7 @@ impl RemotePeer {
         self.rejections.clear(self.id);
         let mut active = self.active_streams();
         active.count += 1;
+        active.heard_at = Some(Instant::now());
         if active.since.is_none() {
             active.since = Some(Instant::now());
             drop(active);
@@ -292,6 +298,16 @@ impl RemotePeer {
     /// Returns how long streams from the member have been active, or `None` if there are none.
     pub(crate) fn active_for(&self) -> Option<Duration> {
         self.active_streams().since.map(|since| since.elapsed())
+    }
+
+    /// Records that a stream from the member has delivered data.
+    pub(crate) fn note_data(&self) {
+        self.active_streams().heard_at = Some(Instant::now());
+    }
+
+    /// Returns whether the streams from the member have missed a heartbeat.
+    pub(crate) fn has_missed_heartbeat(&self) -> bool {
+        self.active_streams().heard_at.is_some_and(|at| at.elapsed() >= MAX_SILENCE)
     }
 
     /// Adds a task that is aborted when this peer is stopped.

@@ -172,6 +172,7 @@ async fn read_messages(
             None => return Some("EOF".to_owned()),
         };
         let Ok(data) = frame.into_data() else { continue };
+        peer.note_data();
         received.inc_by(data.len() as u64);
         let decoded = stream.decoder.feed(&data, &mut messages);
         uncounted_bytes += data.len();

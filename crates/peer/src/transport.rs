@@ -377,6 +377,10 @@ impl PeerTransport for Transport {
         self.shared.peer(id)?.active_for()
     }
 
+    fn has_missed_heartbeat(&self, id: u64) -> bool {
+        self.shared.peer(id).is_some_and(|peer| peer.has_missed_heartbeat())
+    }
+
     fn is_reached_by(&self, id: u64) -> bool {
         self.shared.peer(id).is_some_and(|peer| peer.reaches_this_member())
     }

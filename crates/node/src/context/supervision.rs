@@ -71,12 +71,17 @@ impl Context {
         let (backups, restorable_indexes) =
             (supervisor.backup_roles(), supervisor.restorable_indexes());
         drop(supervisor);
+        let reaches: Option<Vec<_>> =
+            transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect());
+        let is_silent = |id: &u64| transport.is_some_and(|it| it.has_missed_heartbeat(*id));
+        let silent = reaches.iter().flatten().copied().filter(is_silent).collect();
         PeerReport {
             priority: self.leader_priority,
             declines: status.declines_leadership(self.now()),
             has_slow_disk: Some(status.disk_state() != DiskState::Healthy),
             sync_duration: Some(status.sync_duration()),
-            reaches: transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect()),
+            reaches,
+            silent,
             backups,
             restorable_indexes,
             backup_histories,

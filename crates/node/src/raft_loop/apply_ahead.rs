@@ -64,8 +64,8 @@ impl RaftLoop {
     /// Tells raft how many more bytes may be applied before they are synced.
     pub(super) fn limit_apply_ahead(&mut self) {
         // After a crash, a voter catches up before it serves. A serving learner may have only its
-        // disk then, so it applies only synced entries. With that option, a joining member does the
-        // same, because it does not know its role yet.
+        // disk then, so it applies only synced entries. With `--learner-serves-clients`, a joining
+        // member does the same, because it does not know its role yet.
         let status = self.parts.raft.status();
         let may_serve_as_learner =
             self.context.limits.learner_serves_clients && !status.config.voters.contains(status.id);

@@ -71,7 +71,8 @@ impl RaftLoop {
             LeaderAction::Ask(id) => self.context.peers.ask(Question::Report(id)),
             LeaderAction::Probe => _ = self.propose_no_op(),
             LeaderAction::Mute => tracing::warn!(
-                "pausing heartbeats because the log is slow and a member does not answer"
+                "pausing heartbeats because the log is slow and a member does not answer the \
+                 leader or another member"
             ),
             LeaderAction::Transfer { to, reason } => {
                 self.record_transfer(MemberId(to), reason);

@@ -13,14 +13,18 @@
 //! behind, or reports that it does not reach a voter that the leader reaches. If one of them fails,
 //! that member is not tried again for a minute.
 //!
+//! No transfer for a disk goes to a member that, by the reports, would need that disk for its
+//! quorum. Reports can be wrong, so a leader with a stalled log then mutes itself, and the others
+//! elect a successor if they can. With a slow log or another stalled file it stays, as etcd's does.
+//!
 //! Priorities do not affect elections: a member of low priority must win if it alone has the newest
 //! entry. While its disk is well and all priorities are equal, a leader asks each voter for its
 //! report once per connection, and no more.
 //!
-//! Otherwise the leader repeats `GET /pintle/status` every second. A candidate that runs etcd is
-//! also asked for a linearizable read, which shows that its disk works. For a transfer by priority,
-//! the candidate's log may be at most a second behind, and it must not have been elected within the
-//! last minute. Members forget these times when they restart.
+//! Otherwise the leader repeats `GET /pintle/status` once or twice a second. A candidate that runs
+//! etcd is also asked for a linearizable read, which shows that its disk works. For a transfer by
+//! priority, the candidate's log may be at most a second behind, and it must not have been elected
+//! within the last minute. Members forget these times when they restart.
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +33,7 @@ use std::time::Duration;
 
 use super::peers::KnownMember;
 use super::slow_log::{Finding, LogPositions, SlowSync, SyncComparison};
-use super::successor::{Candidate, Obstacle, Requirements, choose_successor};
+use super::successor::{Candidate, Obstacle, Requirements, choose_successor, obstacle_of_links};
 use super::{CHECK_INTERVAL, DiskState, Supervisor};
 use crate::quorum::quorum;
 
@@ -115,12 +119,23 @@ impl Supervisor {
         seen: &LeaderObservations<'_>,
     ) -> Vec<LeaderAction> {
         let is_disk_stalled = seen.disk == DiskState::Stalled && self.settings.slow_leader_transfer;
-        let finding = self.syncs.observe(now, seen.log, is_disk_stalled);
+        let has_successor = || {
+            let others = others_of(self.settings.id, seen);
+            let obstacle = |id| obstacle_of_links(id, &others, &self.peers, now);
+            connected_voters(&others).any(|id| obstacle(id) != Some(Obstacle::NeedsLeader))
+        };
+        let finding = self.syncs.observe(now, seen.log, is_disk_stalled, has_successor);
         let mut actions =
             Vec::from_iter(finding.and_then(|finding| self.act_on(finding, now, seen)));
         let is_due = self.last_check.is_none_or(|(time, _)| now >= time + CHECK_INTERVAL);
         if seen.leads && is_due && actions.is_empty() {
             actions = self.check_peers(now, seen);
+        }
+        // A stalled log can lead to a transfer before the next check of the peers.
+        if seen.leads && self.syncs.is_slow(now) && now >= self.next_slow_log_check {
+            self.next_slow_log_check = now + CHECK_INTERVAL;
+            let others = others_of(self.settings.id, seen);
+            actions.extend(connected_voters(&others).map(LeaderAction::Ask));
         }
         actions
     }
@@ -152,7 +167,7 @@ impl Supervisor {
             Finding::StalledLog(slow) => Reason::StalledLog(slow),
             Finding::StalledDisk => Reason::StalledDisk,
         };
-        let others = self.others(seen);
+        let others = others_of(self.settings.id, seen);
         let mut candidates = self.candidates(&others, seen.log?.acknowledged, now, seen);
         // Syncs may look slow at each leader in turn, so that a success starts the pause too.
         let is_paused = |id| {
@@ -161,6 +176,10 @@ impl Supervisor {
         };
         let paused = candidates.iter_mut().filter(|candidate| is_paused(candidate.id));
         paused.for_each(|candidate| candidate.add(Obstacle::TriedRecently));
+        for candidate in &mut candidates {
+            let obstacle = obstacle_of_links(candidate.id, &others, &self.peers, now);
+            candidate.obstacle = candidate.obstacle.max(obstacle);
+        }
         let mut best = choose_successor(candidates)?;
         if reason == Reason::StalledDisk && !self.others_have_healthy_disks(&others, now) {
             best.add(Obstacle::NoHealthyQuorum);
@@ -182,7 +201,7 @@ impl Supervisor {
 
     /// Updates the table of the peers, and follows their priorities.
     fn check_peers(&mut self, now: Duration, seen: &LeaderObservations<'_>) -> Vec<LeaderAction> {
-        let others = self.others(seen);
+        let others = others_of(self.settings.id, seen);
         self.peers.forget_outdated(&others, now);
         let previous = self.last_check.replace((now, seen.commit));
         self.needed_index = previous.map_or(0, |(_, commit)| commit);
@@ -191,7 +210,6 @@ impl Supervisor {
 
         let own_priority = Some(self.settings.priority);
         let may_hand_over = seen.disk != DiskState::Healthy
-            || self.syncs.is_slow(now)
             || candidates.iter().any(|candidate| {
                 candidate.priority.is_some() && candidate.priority != own_priority
             });
@@ -243,12 +261,6 @@ impl Supervisor {
         })
     }
 
-    fn others(&self, seen: &LeaderObservations<'_>) -> Vec<KnownMember> {
-        let mut members = (seen.members)();
-        members.retain(|member| member.id != self.settings.id);
-        members
-    }
-
     /// Judges the voters among these members. Those that lack the entry `index` are behind.
     fn candidates(
         &self,
@@ -261,4 +273,14 @@ impl Supervisor {
         let voters = members.iter().filter(|member| member.is_voter);
         voters.map(|voter| Candidate::new(voter, &self.peers, &requirements, now)).collect()
     }
+}
+
+fn others_of(leader: u64, seen: &LeaderObservations<'_>) -> Vec<KnownMember> {
+    let mut members = (seen.members)();
+    members.retain(|member| member.id != leader);
+    members
+}
+
+fn connected_voters(members: &[KnownMember]) -> impl Iterator<Item = u64> {
+    members.iter().filter(|it| it.is_voter && it.connected_for.is_some()).map(|voter| voter.id)
 }

@@ -20,6 +20,8 @@ pub struct PeerReport {
     pub sync_duration: Option<Duration>,
     /// The ids of the members to which it is connected.
     pub reaches: Option<Vec<u64>>,
+    /// The connected members whose streams have just missed a heartbeat.
+    pub silent: Vec<u64>,
     /// Its role for each target of backups, by the place of the target.
     pub backups: BTreeMap<String, BackupRole>,
     /// The highest index that it knows a restore to reach, by the place of the target.

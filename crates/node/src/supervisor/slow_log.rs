@@ -7,6 +7,8 @@
 //! If that quorum needs voters that the leader's entries do not reach, these may be down, or may
 //! still reach the others. A leader then mutes itself until the others have tried an election, as
 //! etcd's does for the whole sync. They elect a successor if they can, and otherwise it goes on.
+//! If all acknowledge its entries but do not reach each other, it is mute too, from the time at
+//! which one sync has taken an election timeout.
 //!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
@@ -105,16 +107,26 @@ impl SyncComparison {
     }
 
     /// Takes the positions after a step. [`Finding::Muted`] is returned only when that begins.
+    /// `has_successor` returns whether a member seems to have a quorum without this leader.
     pub(super) fn observe(
         &mut self,
         now: Duration,
         log: Option<LogPositions>,
         is_disk_stalled: bool,
+        has_successor: impl Fn() -> bool,
     ) -> Option<Finding> {
         let (muting, log) = (self.muting.take(), log?);
-        let finding = self.compare(now, log);
+        let finding = match self.compare(now, log) {
+            Some(Finding::NeedsProbe | Finding::StalledLog(_)) if !has_successor() => {
+                self.probe_index = None;
+                (now >= self.synced_at + self.stall).then_some(Finding::Muted)
+            }
+            finding => finding,
+        };
         if finding != Some(Finding::Muted) {
-            return finding.or_else(|| self.check_other_files(log, is_disk_stalled));
+            let finding = finding.or_else(|| self.check_other_files(log, is_disk_stalled));
+            // Without a successor, a probe would only cost another slow sync.
+            return finding.filter(|finding| *finding != Finding::NeedsProbe || has_successor());
         }
         let begins = muting.is_none();
         // After a failed election, it serves reads for a while before the next attempt.
@@ -298,6 +310,23 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_without_a_successor_sends_no_probe_and_is_mute_only_late_in_each_sync() {
+        let mut comparison = SyncComparison::new(STALL);
+        // Each sync takes 1.2 s. The second entry waits for the sync of the first one.
+        let mut is_mute = |ms: &u64| {
+            let (now, last) = (Duration::from_millis(*ms), if *ms < 100 { 1 } else { 2 });
+            let own = (ms / 1200).min(2);
+            // The disk still counts as stalled for a while after the syncs.
+            let finding =
+                comparison.observe(now, Some(positions(last, own, last)), *ms >= 2000, || false);
+            assert!(matches!(finding, None | Some(Finding::Muted)), "{finding:?} at {ms}");
+            comparison.is_muted(now, || Some(own))
+        };
+        let mute_at = Vec::from_iter((0..5000).step_by(100).filter(&mut is_mute));
+        assert_eq!(mute_at, [1000, 1100, 2200, 2300]);
+    }
+
+    #[test]
     fn a_stalled_leader_hands_over_only_when_the_others_have_synced_its_probe() {
         let mut comparison = SyncComparison::new(STALL);
         let mut observe = |ms, last, others| {
@@ -314,7 +343,8 @@ mod tests {
     fn a_stall_of_another_file_counts_when_the_others_have_synced_a_later_entry() {
         let mut comparison = SyncComparison::new(STALL);
         let mut observe = |last, others, is_stalled| {
-            comparison.observe(Duration::ZERO, Some(positions(last, last, others)), is_stalled)
+            let log = Some(positions(last, last, others));
+            comparison.observe(Duration::ZERO, log, is_stalled, || true)
         };
         assert_eq!([observe(1, 0, true), observe(1, 1, true)], [None, Some(Finding::NeedsProbe)]);
         assert_eq!([observe(2, 1, true), observe(2, 2, true)], [None, Some(Finding::StalledDisk)]);

@@ -8,12 +8,15 @@ use pintle_state::MemberId;
 use super::peers::{KnownMember, PeerTable};
 use super::slow_log::may_look_slow;
 use crate::PeerReport;
+use crate::quorum::quorum;
 
 /// A reason against a member as the leader. They are ordered from slight to grave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum Obstacle {
     #[error("it does not reach the learner {}", MemberId(*.0))]
     MissesLearner(u64),
+    #[error("its link to another voter may be cut")]
+    DoubtfulLink,
     #[error("it has not answered at its peer URLs")]
     Silent,
     #[error("its syncs of the log are much slower than those of this member")]
@@ -30,6 +33,8 @@ pub(crate) enum Obstacle {
     Behind,
     #[error("a CORRUPT alarm names it")]
     Corrupt,
+    #[error("it may reach no quorum without the leader")]
+    NeedsLeader,
 }
 
 impl Obstacle {
@@ -96,6 +101,30 @@ fn reported_obstacle(id: u64, report: &PeerReport, needs: &Requirements<'_>) -> 
     missed
         .chain(of_disk.into_iter().filter_map(|(applies, problem)| applies.then_some(problem)))
         .max()
+}
+
+/// Judges the links from a voter to the `others` of a leader. The reports from both ends of a link
+/// count, because it can be cut in one direction.
+pub(super) fn obstacle_of_links(
+    id: u64,
+    others: &[KnownMember],
+    table: &PeerTable,
+    now: Duration,
+) -> Option<Obstacle> {
+    let misses = |member: u64, other: u64| {
+        table.recent_report(member, now).is_some_and(|report| {
+            report.silent.contains(&other)
+                || report.reaches.as_ref().is_some_and(|ids| !ids.contains(&other))
+        })
+    };
+    let is_linked = |other: u64| other == id || !(misses(id, other) || misses(other, id));
+    let mut voters = others.iter().filter(|member| member.is_voter);
+    let linked = voters.clone().filter(|voter| is_linked(voter.id)).count();
+    if linked < quorum(voters.clone().count() + 1) {
+        return Some(Obstacle::NeedsLeader);
+    }
+    let misses_running_voter = voters.any(|it| it.connected_for.is_some() && !is_linked(it.id));
+    misses_running_voter.then_some(Obstacle::DoubtfulLink)
 }
 
 /// Returns the connected candidate with the least obstacle. Among equal ones it takes the highest

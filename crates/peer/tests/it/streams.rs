@@ -318,6 +318,19 @@ fn a_closed_or_malformed_stream_is_connected_again() {
 }
 
 #[test]
+fn a_missed_heartbeat_is_noticed_before_the_streams_end() {
+    let cluster = FakeCluster::new();
+    let (fake, id, transport) = (&cluster.fakes[0], cluster.ids[0], cluster.member.transport());
+    wait_until("a missed heartbeat", || transport.has_missed_heartbeat(id));
+    assert!(transport.active_for(id).is_some());
+    wait_until("a heartbeat", || {
+        assert!(fake.send_bytes("msgapp", &[0]), "the stream is open");
+        !transport.has_missed_heartbeat(id)
+    });
+    assert_eq!(fake.requests("GET /raft/stream/msgapp/").len(), 1, "the stream is the first one");
+}
+
+#[test]
 fn a_stream_without_heartbeats_is_replaced_after_the_read_timeout() {
     let started = Instant::now();
     let cluster = FakeCluster::with(Settings::with_short_timeout());

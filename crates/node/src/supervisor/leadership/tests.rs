@@ -24,6 +24,10 @@ enum Health {
     Unelectable,
     /// It reaches only the leader.
     HalfCutOff,
+    /// It hears only the leader, but its streams from the others have not ended yet.
+    Deaf,
+    /// The same, but it hears all except the last member.
+    MissesLast,
     /// A `CORRUPT` alarm names it.
     Corrupt,
     /// It is a learner that only the leader reaches.
@@ -134,12 +138,18 @@ impl Model {
             (Health::HalfCutOff, _) | (_, Health::RemoteLearner) => *id == self.leader as u64 + 1,
             _ => true,
         };
+        let is_silent = |id: &u64| match self.health[at] {
+            Health::Deaf => *id != self.leader as u64 + 1,
+            Health::MissesLast => *id == self.health.len() as u64,
+            _ => false,
+        };
         (self.health[at] != Health::Hung).then(|| PeerReport {
             priority: self.priorities[at],
             declines: self.now < self.declines_until[at],
             has_slow_disk: Some(self.health[at] == Health::SlowLog),
             sync_duration: Some(self.sync_duration(at)),
             reaches: Some((1..=self.health.len() as u64).filter(is_reached).collect()),
+            silent: (1..=self.health.len() as u64).filter(is_silent).collect(),
             ..PeerReport::default()
         })
     }
@@ -154,7 +164,16 @@ impl Model {
 
     /// Runs a step of the leader's supervisor. Returns the member to which it transfers.
     fn step(&mut self, disk: DiskState, log: Option<LogPositions>) -> Option<usize> {
-        let (now, members, mut transferee) = (seconds(self.now), self.members(), None);
+        self.step_at(seconds(self.now), disk, log)
+    }
+
+    fn step_at(
+        &mut self,
+        now: Duration,
+        disk: DiskState,
+        log: Option<LogPositions>,
+    ) -> Option<usize> {
+        let (members, mut transferee) = (self.members(), None);
         let members = || members.clone();
         let seen = LeaderObservations { disk, log, ..observations(self.now, &members) };
         for action in self.supervisors[self.leader].step_leader(now, &seen) {
@@ -183,6 +202,15 @@ impl Model {
     /// Returns the transfers within a minute in which the leader's db file is stalled. They fail.
     fn transfers_during_stall(&mut self) -> Vec<usize> {
         (0..60).filter_map(|_| self.step_during_stall()).collect()
+    }
+
+    /// Returns the first transfer within five seconds in which only the others sync new entries.
+    fn transfer_during_log_stall(&mut self, start: Duration) -> Option<usize> {
+        (0..50).find_map(|step| {
+            let last = 1 + step;
+            let log = LogPositions { last, own: 0, acknowledged: last, others: last };
+            self.step_at(start + Duration::from_millis(100 * step), DiskState::Healthy, Some(log))
+        })
     }
 
     fn step_during_stall(&mut self) -> Option<usize> {
@@ -334,7 +362,7 @@ fn a_leader_with_a_stalled_db_file_tries_each_fit_member_once_a_minute() {
     let cases: [(_, &[usize]); 6] = [
         ([Well, Well], &[2, 1]),
         ([Well, Corrupt], &[1]),
-        ([Well, HalfCutOff], &[1]),
+        ([Well, HalfCutOff], &[]),
         ([HalfCutOff, HalfCutOff], &[]),
         ([Well, SlowLog], &[]),
         ([Well, Hung], &[]),
@@ -344,6 +372,33 @@ fn a_leader_with_a_stalled_db_file_tries_each_fit_member_once_a_minute() {
         model.health = vec![Well, second, third];
         assert_eq!(model.transfers_during_stall(), expected, "{second:?}, {third:?}");
         assert_ne!(model.warnings, [], "{second:?}, {third:?}");
+    }
+}
+
+#[test]
+fn a_leader_with_a_stalled_log_mutes_itself_if_each_successor_would_need_it() {
+    use Health::{Deaf, HalfCutOff, Hung, MissesLast, Well};
+    let cases: [(&[Health], _); 7] = [
+        (&[Well, Well, Well], Some(2)),
+        (&[Well, HalfCutOff, HalfCutOff], None),
+        (&[Well, Well, Deaf], None),
+        // A member that gives no report, as etcd does.
+        (&[Well, Deaf, Hung], None),
+        (&[Well, Well, Well, Well, Deaf], Some(3)),
+        (&[Well, Well, Well, Deaf, Deaf], None),
+        (&[Well, Well, Well, MissesLast, Well], Some(2)),
+    ];
+    for (health, expected) in cases {
+        // The stall begins at any time between two regular checks.
+        for start_ms in (0..1000).step_by(100) {
+            let mut model = Model::new(&vec![0; health.len()], 1);
+            model.run(20);
+            model.health = health.to_vec();
+            let start = seconds(model.now) + Duration::from_millis(start_ms);
+            assert_eq!(model.transfer_during_log_stall(start), expected, "{health:?} {start_ms}");
+            let is_muted = model.supervisors[0].is_muted(start + seconds(5), || Some(0));
+            assert_eq!(is_muted, expected.is_none(), "{health:?} {start_ms}");
+        }
     }
 }
 

@@ -35,6 +35,7 @@ pub(super) const DIFFERENCES: [Difference; 2] = [
         ],
     },
     // One of the followers then has no contact with the new leader. etcd keeps its slow leader.
+    // If the cut is older than two seconds, a follower reports it, and pintle's leader stays too.
     Difference {
         name: "a stalled leader hands over to a member with a cut link",
         is_caused_by: |disk, link| {
@@ -42,7 +43,7 @@ pub(super) const DIFFERENCES: [Difference; 2] = [
                 link.links() == [(Role::FirstFollower, Role::SecondFollower)];
             disk.target == Some(Role::Leader)
                 && is_between_followers
-                && link.start_ms <= disk.start_ms
+                && (link.start_ms..=link.start_ms + 2_000).contains(&disk.start_ms)
         },
         affects: |run, client| run.pintle.had_election && client.ends_with("Follower"),
         allowances: &[
@@ -106,6 +107,7 @@ mod tests {
             PARTITION.replace("5-7", "12-14"),
             HANDOVER.replace("First", "Second"),
             HANDOVER.replace("1-10", "6-10"),
+            HANDOVER.replace("3-12", "4-12"),
             HANDOVER.replace("Log", "Db"),
             HANDOVER.replace("Leader", "all"),
         ] {
