@@ -18,13 +18,13 @@ use crate::metrics::Metrics;
 use crate::pipeline::Pipeline;
 use crate::rejection::{Rejection, Rejections};
 use crate::retry_pace::RetryPace;
-use crate::stream_writer::{PushResult, StreamWriter};
+use crate::stream_writer::{HEARTBEAT_INTERVAL, PushResult, StreamWriter};
 
 /// The shortest time between two warnings about dropped messages, which come by the thousand.
 const DROP_LOG_INTERVAL: Duration = Duration::from_secs(1);
-/// The time after which a heartbeat counts as missed. Idle streams carry one every 1.67 seconds,
-/// unless they come from an etcd with a longer `--raft-read-timeout`.
-const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// The time after which a heartbeat counts as missed, with a margin for delays. An etcd with a
+/// longer `--raft-read-timeout` sends heartbeats less often, so its idle streams count as silent.
+const MAX_SILENCE: Duration = HEARTBEAT_INTERVAL.saturating_add(Duration::from_millis(333));
 
 /// Another member.
 pub(crate) struct RemotePeer {

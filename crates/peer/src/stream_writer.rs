@@ -21,7 +21,7 @@ use crate::served_connection::ServedConnection;
 const MAX_QUEUED_MESSAGES: usize = 4096;
 /// Interval of heartbeats on an idle stream: a third of the shortest read timeout that other
 /// members may have, whatever this member's own timeouts are.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(1667);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(1667);
 /// Size at which a chunk is sent; further messages go into the next one.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The size of the messages up to which their sender writes them itself.

@@ -23,6 +23,9 @@ const SLOW_FACTOR: u32 = 4;
 /// The number of slow syncs in a row, and the time that they must span, before a transfer.
 const MIN_SLOW_SAMPLES: u32 = 3;
 const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
+/// The least time between two probes for a stall of any file. If all disks are slow, the sync of
+/// each probe would otherwise count as a stall, and cause the next probe.
+const PROBE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Returns whether a member with such syncs might hand over as the leader, beside members with
 /// `others`. It errs by a factor of two towards yes, since averages vary.
@@ -88,6 +91,8 @@ pub(super) struct SyncComparison {
     slow: Option<(Duration, u32)>,
     /// The index of the first entry after any file has stalled.
     first_in_stall: Option<u64>,
+    /// The earliest time for the next probe that appends such an entry.
+    next_probe: Duration,
     /// Set while each step finds that this leader must be mute.
     muting: Option<Muting>,
 }
@@ -124,9 +129,8 @@ impl SyncComparison {
             finding => finding,
         };
         if finding != Some(Finding::Muted) {
-            let finding = finding.or_else(|| self.check_other_files(log, is_disk_stalled));
-            // Without a successor, a probe would only cost another slow sync.
-            return finding.filter(|finding| *finding != Finding::NeedsProbe || has_successor());
+            return finding
+                .or_else(|| self.check_other_files(now, log, is_disk_stalled, has_successor));
         }
         let begins = muting.is_none();
         // After a failed election, it serves reads for a while before the next attempt.
@@ -167,14 +171,25 @@ impl SyncComparison {
 
     /// An idle member does not notice that its disk has stalled too, but could not store its vote.
     /// So the others must sync a new entry.
-    fn check_other_files(&mut self, log: LogPositions, is_stalled: bool) -> Option<Finding> {
+    fn check_other_files(
+        &mut self,
+        now: Duration,
+        log: LogPositions,
+        is_stalled: bool,
+        has_successor: impl Fn() -> bool,
+    ) -> Option<Finding> {
         self.first_in_stall = is_stalled.then(|| self.first_in_stall.unwrap_or(log.last + 1));
         let first = self.first_in_stall?;
         if log.acknowledged >= first {
             return Some(Finding::StalledDisk);
         }
-        // A probe costs this member another slow sync, so the others must first have all entries.
-        (log.last < first && log.acknowledged >= log.last).then_some(Finding::NeedsProbe)
+        // A probe costs this member another slow sync, so the others must first have all entries,
+        // and one of them must be able to take over.
+        let is_idle = log.last < first && log.acknowledged >= log.last;
+        (is_idle && now >= self.next_probe && has_successor()).then(|| {
+            self.next_probe = now + PROBE_PAUSE;
+            Finding::NeedsProbe
+        })
     }
 
     /// One sync suffices for a transfer if it is an election timeout behind those of the others,
@@ -348,7 +363,18 @@ mod tests {
         };
         assert_eq!([observe(1, 0, true), observe(1, 1, true)], [None, Some(Finding::NeedsProbe)]);
         assert_eq!([observe(2, 1, true), observe(2, 2, true)], [None, Some(Finding::StalledDisk)]);
-        assert_eq!([observe(2, 2, false), observe(2, 2, true)], [None, Some(Finding::NeedsProbe)]);
+        assert_eq!([observe(2, 2, false), observe(2, 2, true)], [None; 2], "a new stall");
+    }
+
+    #[test]
+    fn stalls_of_an_idle_leader_cause_at_most_one_probe_a_minute() {
+        let mut comparison = SyncComparison::new(STALL);
+        let needs_probe = |second: &u64| {
+            let (now, is_stalled) = (Duration::from_secs(*second), second % 3 == 2);
+            let finding = comparison.observe(now, Some(positions(0, 0, 0)), is_stalled, || true);
+            finding == Some(Finding::NeedsProbe)
+        };
+        assert_eq!(Vec::from_iter((0..100).filter(needs_probe)), [2, 62]);
     }
 
     #[test]

@@ -136,6 +136,7 @@ impl Model {
     fn report(&self, at: usize) -> Option<PeerReport> {
         let is_reached = |id: &u64| match (self.health[at], self.health[*id as usize - 1]) {
             (Health::HalfCutOff, _) | (_, Health::RemoteLearner) => *id == self.leader as u64 + 1,
+            (_, Health::Disconnected) => false,
             _ => true,
         };
         let is_silent = |id: &u64| match self.health[at] {
@@ -372,6 +373,18 @@ fn a_leader_with_a_stalled_db_file_tries_each_fit_member_once_a_minute() {
         model.health = vec![Well, second, third];
         assert_eq!(model.transfers_during_stall(), expected, "{second:?}, {third:?}");
         assert_ne!(model.warnings, [], "{second:?}, {third:?}");
+    }
+}
+
+#[test]
+fn a_voter_that_is_down_casts_no_doubt_on_the_links_of_the_others() {
+    use Health::{Deaf, Disconnected, Well};
+    for (last, expected) in [(Disconnected, None), (Deaf, Some(Obstacle::DoubtfulLink))] {
+        let mut model = Model::new(&[0; 5], 1);
+        model.health = vec![Well, Well, Well, Well, last];
+        model.run(1);
+        let (others, peers) = (&model.members()[1..], &model.supervisors[0].peers);
+        assert_eq!(obstacle_of_links(2, others, peers, seconds(model.now)), expected);
     }
 }
 

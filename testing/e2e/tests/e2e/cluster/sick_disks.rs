@@ -15,6 +15,7 @@ use pintle_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, WatchResponse,
 };
 
+use super::leader_priority::peer_status;
 use crate::clients::find_client;
 use crate::timing::TIMEOUT;
 
@@ -138,6 +139,16 @@ fn check_handover(cluster: &Cluster) {
         cluster.heal_syncs(0);
     }
     assert!(writes.finish().unwrap().lost_writes.is_empty());
+}
+
+#[test]
+fn an_idle_leader_with_a_stalled_db_file_hands_over() {
+    let cluster = start("idle-handover", &Server::pintle(), &["--election-timeout=3000"]);
+    // The entry with the cluster version could otherwise serve as the probe.
+    cluster.member(0).wait_for_cluster_version("3.7").unwrap();
+    cluster.stall_syncs(0, Files::Db);
+    cluster.call_until_ok(0, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
+    wait_for_metric(&cluster, 0, TRANSFERS, 1);
 }
 
 #[test]
@@ -277,6 +288,82 @@ fn a_stalled_leader_that_reaches_only_one_member_lets_the_others_write() {
         let put = PutRequest { key: "key".into(), ..PutRequest::default() };
         cluster.call_until_ok(1, &put).unwrap();
     }
+}
+
+/// The read timeout keeps cut streams open and makes etcd's heartbeats rare. The election timeout
+/// gives a busy machine the time to deliver the reports.
+const LONG_TIMEOUTS: [&str; 2] = ["--raft-read-timeout=10m", "--election-timeout=3000"];
+
+/// Waits until a member is connected to all others. Only such streams can become silent.
+fn wait_for_streams(cluster: &Cluster, at: usize) {
+    let is_connected = || {
+        let response = peer_status(cluster, at);
+        let report: serde_json::Value =
+            serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?;
+        (report["reaches"].as_array()?.len() == cluster.size() - 1).then_some(())
+    };
+    pintle_e2e::wait_until(TIMEOUT, is_connected).expect("all streams are open");
+}
+
+/// Stalls the log of the first member during a write, once another one reports a silent stream.
+fn stall_after_report_of_silence(cluster: &Cluster, reporter: usize) {
+    let reports = || peer_status(cluster, reporter).contains(r#""silent":"#).then_some(());
+    pintle_e2e::wait_until(TIMEOUT, reports).expect("a stream is silent");
+    cluster.stall_syncs(0, Files::Log);
+    start_put(cluster, 0, 1);
+}
+
+fn write_through_successor(cluster: &Cluster) {
+    let first = cluster.status(0).unwrap().header.unwrap().member_id;
+    let has_successor = || cluster.status(1).filter(|status| ![0, first].contains(&status.leader));
+    pintle_e2e::wait_until(TIMEOUT, has_successor).expect("another member leads");
+    cluster.call_until_ok(1, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
+}
+
+#[test]
+fn a_stalled_leader_does_not_hand_over_while_the_others_do_not_reach_each_other() {
+    let cluster = start("cut-followers", &Server::pintle(), &LONG_TIMEOUTS);
+    wait_for_streams(&cluster, 1);
+    cut(&cluster, 1, 2);
+    stall_after_report_of_silence(&cluster, 1);
+    let is_mute = || cluster.member(0).log().contains("pausing heartbeats").then_some(());
+    pintle_e2e::wait_until(TIMEOUT, is_mute).expect("the leader pauses");
+    assert_eq!(metric(&cluster, 0, TRANSFERS), 0);
+    cluster.heal();
+    write_through_successor(&cluster);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_stalled_leader_is_replaced_although_rare_heartbeats_of_etcd_look_like_a_cut() {
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let servers = [&pintle, &pintle, &etcd];
+    let cluster = Cluster::start_with_sync_faults("false-cut", &servers, &LONG_TIMEOUTS).unwrap();
+    cluster.move_leader(0).unwrap();
+    stall_after_report_of_silence(&cluster, 1);
+    write_through_successor(&cluster);
+    assert!(cluster.member(0).log().contains("pausing heartbeats"));
+}
+
+#[test]
+fn a_stalled_leader_of_five_passes_over_the_member_that_reaches_no_other() {
+    let pintle = Server::pintle();
+    let flags = [&LONG_TIMEOUTS[..], &["--disk-stall-timeout=0"]].concat();
+    let mut cluster = Cluster::start_with_sync_faults("five", &[&pintle; 5], &flags).unwrap();
+    cluster.move_leader(0).unwrap();
+    // The last member then has the longest connection, which makes it the usual successor.
+    for at in 1..4 {
+        cluster.stop(at).unwrap();
+        cluster.restart(at).unwrap();
+    }
+    let last = format!(r#""transferee-member-id":"{:x}""#, cluster.id(4).unwrap());
+    let earlier_bytes = cluster.member(0).log().len();
+    wait_for_streams(&cluster, 4);
+    (1..4).for_each(|at| cut(&cluster, at, 4));
+    stall_after_report_of_silence(&cluster, 4);
+    write_through_successor(&cluster);
+    let log = &cluster.member(0).log()[earlier_bytes..];
+    assert!(log.contains("transferring leadership because") && !log.contains(&last), "{log}");
 }
 
 #[test]
