@@ -6,7 +6,14 @@ metrics() { curl -sf http://127.0.0.1:2381/metrics; }
 start_time() { metrics | grep ^process_start_time; }
 certificates() { sha256sum /etc/kubernetes/pki/etcd/{server,peer,healthcheck-client}.crt | sort; }
 
-wait_for_pods() { eventually kubectl -n kube-system wait --for=condition=Ready pod --all; }
+# The API server has a connection to etcd for each resource. After an outage, each of them waits for
+# up to two minutes before it connects again.
+wait_for_control_plane() {
+  local resources
+  eventually kubectl -n kube-system wait --for=condition=Ready pod --all
+  resources=$(kubectl api-resources --verbs=list -o name | paste -sd ,)
+  eventually kubectl get "$resources" -o name
+}
 
 restart_etcd() {
   local before
@@ -29,13 +36,13 @@ go_back() {
 
 start_node 'etcd: {local: {imageTag: 3.6.16-0}}'
 start_api_writer
-wait_for_pods
+wait_for_control_plane
 measure_pause 'from etcd to etcd' restart_etcd
-wait_for_pods
+wait_for_control_plane
 manual install/kubeadm patch
 manual install/kubeadm snapshot
 measure_pause 'from etcd to pintle' take_over
-wait_for_pods
+wait_for_control_plane
 manual install/kubeadm tag
 kubectl -n kube-system get configmap kubeadm-config -o 'jsonpath={.data.*}' >stored.yaml
 prints '*registry.example.com/etcd:3.7.1*' kubeadm config images list --config stored.yaml
@@ -59,5 +66,5 @@ check_writes
 
 use_store_of_node
 prints '*to etcd 3.6*' pintle status
-wait_for_pods
+wait_for_control_plane
 measure_pause 'from pintle to etcd' go_back
