@@ -12,7 +12,7 @@ wait_for_control_plane() {
   local resources
   eventually kubectl -n kube-system wait --for=condition=Ready pod --all
   resources=$(kubectl api-resources --verbs=list -o name | paste -sd ,)
-  eventually kubectl get "$resources" -o name
+  eventually kubectl get "$resources" -o name --request-timeout=5s
 }
 
 restart_etcd() {
