@@ -39,6 +39,8 @@ use crate::Options;
 
 /// The least time between two requests for the report of another member.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between two transfers to a member. It also limits warnings and probes.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 
 /// The options of a member that concern its own decisions.
 #[derive(Debug, Clone, Copy)]

@@ -34,13 +34,11 @@ use std::time::Duration;
 use super::peers::KnownMember;
 use super::slow_log::{Finding, LogPositions, SlowSync, SyncComparison};
 use super::successor::{Candidate, Obstacle, Requirements, choose_successor, obstacle_of_links};
-use super::{CHECK_INTERVAL, DiskState, Supervisor};
+use super::{CHECK_INTERVAL, DiskState, Supervisor, TRANSFER_PAUSE};
 use crate::quorum::quorum;
 
 /// The time for which a member of higher priority must have been ready to lead.
 const READY_TIME: Duration = Duration::from_secs(10);
-/// The least time between two transfers to a member. It also limits warnings.
-const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 
 /// The state of a member after a step of raft.
 pub(crate) struct LeaderObservations<'a> {

@@ -16,6 +16,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::TRANSFER_PAUSE;
+
 /// A shorter sync is never slow.
 const MIN_SLOW_SYNC: Duration = Duration::from_millis(50);
 /// A sync is slow if it takes this many times as long as the acknowledgements of the others.
@@ -23,9 +25,6 @@ const SLOW_FACTOR: u32 = 4;
 /// The number of slow syncs in a row, and the time that they must span, before a transfer.
 const MIN_SLOW_SAMPLES: u32 = 3;
 const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
-/// The least time between two probes for a stall of any file. If all disks are slow, the sync of
-/// each probe would otherwise count as a stall, and cause the next probe.
-const PROBE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Returns whether a member with such syncs might hand over as the leader, beside members with
 /// `others`. It errs by a factor of two towards yes, since averages vary.
@@ -91,7 +90,8 @@ pub(super) struct SyncComparison {
     slow: Option<(Duration, u32)>,
     /// The index of the first entry after any file has stalled.
     first_in_stall: Option<u64>,
-    /// The earliest time for the next probe that appends such an entry.
+    /// The earliest time for the next probe that appends such an entry. If all disks are slow, the
+    /// sync of each probe would otherwise count as a stall, and cause the next probe.
     next_probe: Duration,
     /// Set while each step finds that this leader must be mute.
     muting: Option<Muting>,
@@ -187,7 +187,7 @@ impl SyncComparison {
         // and one of them must be able to take over.
         let is_idle = log.last < first && log.acknowledged >= log.last;
         (is_idle && now >= self.next_probe && has_successor()).then(|| {
-            self.next_probe = now + PROBE_PAUSE;
+            self.next_probe = now + TRANSFER_PAUSE;
             Finding::NeedsProbe
         })
     }
