@@ -1,6 +1,7 @@
 //! A trial of pintle in a cluster of etcd: the checks before it, the rehearsal, and the way back.
 
 mod checks;
+mod late_status;
 mod refused_requests;
 pub(crate) mod rehearsal;
 mod way_back;

@@ -4,17 +4,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use pintle_client::{ClusterClient, Error as CallError};
-use pintle_proto::etcdserverpb::{HashKvRequest, RangeRequest, StatusRequest};
+use pintle_proto::etcdserverpb::{HashKvRequest, RangeRequest, StatusRequest, StatusResponse};
 use pintle_proto::mvccpb::KeyValue;
 use pintle_proto::{Code, Rpc};
 use pintle_utl::rehearsal::{self, Etcd, EtcdFacts, HashKv, RehearsalError};
 use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
 
 use crate::commands::diagnose::{data_dirs, not_examined};
 use crate::{Context, Error};
 
 /// The default time limit of a call. etcd would go on with a hash that nobody waits for.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time between two looks at the applied index.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(context: &mut Context) -> Result<(), Error> {
     let snapshot = Path::new(context.flags().path("replay")).to_owned();
@@ -84,26 +87,38 @@ impl RunningEtcd {
         })?;
         let header = status.header.unwrap_or_default();
         let doubt = if state.may_be_pintle() { ", unless you have swapped it" } else { "" };
+        let name = format!("{} (etcd {}{doubt})", cluster.name(header.member_id), status.version);
+        if status.raft_applied_index == 0 {
+            return Err(Error::failed(format!(
+                "--replay needs etcd 3.4 or newer, not {}",
+                status.version
+            )));
+        }
+        let client = connector.client_at(&state.endpoint)?;
+        // etcd answers a request before it raises its applied index, at which the replay ends. A
+        // replay that ends before the commit index cannot be checked against etcd's revision.
+        let waiting = client.clone().with_deadline(Instant::now() + timeout);
+        let later = wait_until_applied(&waiting, status.raft_index).await.map_err(|error| {
+            Error::failed(format!(
+                "{name} does not show that it has applied its log up to index {}: {error}. Repeat \
+                 the command when it has caught up and clients have written",
+                status.raft_index
+            ))
+        })?;
         let facts = EtcdFacts {
-            name: format!("{} (etcd {}{doubt})", cluster.name(header.member_id), status.version),
+            name,
             cluster_id: Some(header.cluster_id),
             member_ids: cluster.members().iter().map(|member| member.id).collect(),
-            applied_index: status.raft_applied_index,
-            term: Some(status.raft_term),
+            applied_index: later.raft_applied_index,
+            term: Some(later.raft_term),
             revision: header.revision,
             revision_index: status.raft_index,
             may_have_old_hashes: state.has_old_hashes(),
             db_bytes: status.db_size_in_use.unsigned_abs(),
             memory_bytes: state.metrics.value("process_resident_memory_bytes").map(|it| it as u64),
         };
-        if facts.applied_index == 0 {
-            return Err(Error::failed(format!(
-                "--replay needs etcd 3.4 or newer, not {}",
-                status.version
-            )));
-        }
         let timeout = context.given_timeout().unwrap_or(CALL_TIMEOUT);
-        let client = connector.client_at(&state.endpoint)?.with_call_timeout(Some(timeout));
+        let client = client.with_call_timeout(Some(timeout));
         // This costs nothing, and shows before the long replay whether the user may ask for hashes.
         match client.read(&HashKvRequest { revision: i64::MAX }).await {
             Ok(_) | Err(CallError::Status { code: Code::OutOfRange, .. }) => {
@@ -125,6 +140,20 @@ impl RunningEtcd {
                 Err(RehearsalError::NoAnswer(format!("{}: {error}", self.facts.name)).into())
             }
         }
+    }
+}
+
+/// Returns the first status in which the member has applied its log up to an index.
+async fn wait_until_applied(
+    client: &ClusterClient,
+    index: u64,
+) -> Result<StatusResponse, CallError> {
+    loop {
+        let status = client.read(&StatusRequest {}).await?;
+        if status.raft_applied_index >= index {
+            return Ok(status);
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::checks::{as_strs, tls_flags};
 use super::{
-    ROOT, assert_output, compact, enable_auth, log_in, pintle, put, start_etcd, txn, write,
+    ROOT, assert_output, compact, enable_auth, late_status, log_in, pintle, put, start_etcd, txn,
+    write,
 };
 
 const FULL_HASH: &str = "This reads its whole store";
@@ -76,7 +77,11 @@ fn a_write_that_only_etcd_executes_is_named_also_if_it_is_the_last() {
     let lax = txn([Op::RequestPut(PutRequest { prev_kv: true, ..put("app") })]);
     cluster.call_as(&log_in(&cluster, "app"), 0, &lax).unwrap();
     let words = format!("DIFFERENT. The key \"app\" of revision {revision} exists only in etcd");
-    assert_output(&rehearse(&cluster, &[ROOT]), 1, &words);
+    // The status can lag behind the login of the command, or behind the write itself.
+    for lags in [vec![], vec![1], vec![4, 6, 6]] {
+        let (address, _relay) = late_status::start(cluster.member(0).address(), lags);
+        assert_output(&rehearse(&cluster, &[ROOT, &format!("--endpoints={address}")]), 1, &words);
+    }
     write(&cluster, "a1");
     write(&cluster, "z");
     assert_output(&rehearse(&cluster, &[ROOT]), 1, &words);
