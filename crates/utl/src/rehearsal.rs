@@ -98,7 +98,7 @@ fn check_snapshot(path: &Path, facts: &EtcdFacts) -> Result<u64, Error> {
     if !pintle_state::stored_member_ids(&backend)?.iter().any(|id| facts.member_ids.contains(id)) {
         return foreign("they have no member in common");
     }
-    if index > facts.revision_index {
+    if index > facts.applied_index {
         return foreign("it has a higher log index");
     }
     Ok(index)

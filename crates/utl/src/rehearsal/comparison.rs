@@ -88,7 +88,7 @@ pub(super) fn compare(
 /// last write, no hash would show it.
 fn contradicting_revision(replica: &Replica, etcd: &dyn Etcd) -> Result<Option<i64>, Error> {
     let (facts, own) = (etcd.facts(), replica.reader().current_revision());
-    if replica.applied_index() >= facts.revision_index && own < facts.revision {
+    if replica.applied_index() >= facts.applied_index && own < facts.revision {
         return Ok(Some(facts.revision));
     }
     Ok(Some(etcd.current_revision()?).filter(|theirs| *theirs < own))

@@ -27,10 +27,8 @@ pub struct EtcdFacts {
     pub applied_index: u64,
     /// Its term; `None` for a stopped member, whose own log has all that it has applied.
     pub term: Option<u64>,
-    /// Its revision.
+    /// Its revision, to which no entry after `applied_index` has contributed.
     pub revision: i64,
-    /// An index after which no entry has contributed to that revision.
-    pub revision_index: u64,
     /// Whether its hash can differ after a compaction at a deletion, although the keys are equal.
     pub may_have_old_hashes: bool,
     /// The bytes in use of its db file.
@@ -72,7 +70,6 @@ impl StoppedEtcd {
             member_ids: pintle_state::stored_member_ids(&backend)?,
             applied_index,
             revision: reader.current_revision(),
-            revision_index: applied_index,
             db_bytes: backend.db().size_in_use(),
             ..EtcdFacts::default()
         };

@@ -95,24 +95,14 @@ impl RunningEtcd {
             )));
         }
         let client = connector.client_at(&state.endpoint)?;
-        // etcd answers a request before it raises its applied index, at which the replay ends. A
-        // replay that ends before the commit index cannot be checked against etcd's revision.
-        let waiting = client.clone().with_deadline(Instant::now() + timeout);
-        let later = wait_until_applied(&waiting, status.raft_index).await.map_err(|error| {
-            Error::failed(format!(
-                "{name} does not show that it has applied its log up to index {}: {error}. Repeat \
-                 the command when it has caught up and clients have written",
-                status.raft_index
-            ))
-        })?;
+        let current = applied_status(&client, &name, status.raft_index, timeout).await?;
         let facts = EtcdFacts {
             name,
             cluster_id: Some(header.cluster_id),
             member_ids: cluster.members().iter().map(|member| member.id).collect(),
-            applied_index: later.raft_applied_index,
-            term: Some(later.raft_term),
-            revision: header.revision,
-            revision_index: status.raft_index,
+            applied_index: current.raft_index,
+            term: Some(current.raft_term),
+            revision: current.header.unwrap_or_default().revision,
             may_have_old_hashes: state.has_old_hashes(),
             db_bytes: status.db_size_in_use.unsigned_abs(),
             memory_bytes: state.metrics.value("process_resident_memory_bytes").map(|it| it as u64),
@@ -143,18 +133,36 @@ impl RunningEtcd {
     }
 }
 
-/// Returns the first status in which the member has applied its log up to an index.
-async fn wait_until_applied(
+/// Returns a status whose revision has all writes up to an index, and waits until the member has
+/// applied the commit index of that status. The revision can be compared only with a replay that
+/// reaches this commit index, because etcd raises its applied index after its revision.
+async fn applied_status(
     client: &ClusterClient,
+    name: &str,
     index: u64,
-) -> Result<StatusResponse, CallError> {
-    loop {
-        let status = client.read(&StatusRequest {}).await?;
-        if status.raft_applied_index >= index {
-            return Ok(status);
+    timeout: Duration,
+) -> Result<StatusResponse, Error> {
+    let client = client.clone().with_deadline(Instant::now() + timeout);
+    let wait_until_applied = async |index: u64| loop {
+        match client.read(&StatusRequest {}).await {
+            Ok(status) if status.raft_applied_index >= index => return Ok(status),
+            Ok(_) => sleep(POLL_INTERVAL).await,
+            // After it has received a snapshot, etcd reports an old index until the next entry.
+            Err(CallError::Timeout) => {
+                return Err(Error::failed(format!(
+                    "{name} has not reported within {timeout:?} that it has applied its log up to \
+                     index {index}. Repeat the command after the next write, or with a longer \
+                     --command-timeout"
+                )));
+            }
+            Err(error) => {
+                return Err(Error::failed(format!("cannot get the status of {name}: {error}")));
+            }
         }
-        sleep(POLL_INTERVAL).await;
-    }
+    };
+    let status = wait_until_applied(index).await?;
+    wait_until_applied(status.raft_index).await?;
+    Ok(status)
 }
 
 impl Etcd for RunningEtcd {

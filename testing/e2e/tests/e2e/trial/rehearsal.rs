@@ -77,9 +77,11 @@ fn a_write_that_only_etcd_executes_is_named_also_if_it_is_the_last() {
     let lax = txn([Op::RequestPut(PutRequest { prev_kv: true, ..put("app") })]);
     cluster.call_as(&log_in(&cluster, "app"), 0, &lax).unwrap();
     let words = format!("DIFFERENT. The key \"app\" of revision {revision} exists only in etcd");
+    let index = cluster.status(0).unwrap().raft_index;
+    assert_output(&rehearse(&cluster, &[ROOT]), 1, &words);
     // The status can lag behind the login of the command, or behind the write itself.
-    for lags in [vec![], vec![1], vec![4, 6, 6]] {
-        let (address, _relay) = late_status::start(cluster.member(0).address(), lags);
+    for positions in [vec![(index, revision)], vec![(index - 1, revision - 1); 3]] {
+        let (address, _relay) = late_status::start(cluster.member(0).address(), positions);
         assert_output(&rehearse(&cluster, &[ROOT, &format!("--endpoints={address}")]), 1, &words);
     }
     write(&cluster, "a1");
