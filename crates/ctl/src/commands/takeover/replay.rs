@@ -133,9 +133,9 @@ impl RunningEtcd {
     }
 }
 
-/// Returns a status whose revision has all writes up to an index, and waits until the member has
-/// applied the commit index of that status. The revision can be compared only with a replay that
-/// reaches this commit index, because etcd raises its applied index after its revision.
+/// Returns a status whose revision has all writes up to `index`. That revision can be compared only
+/// with a replay up to the commit index of the status, because etcd raises its applied index after
+/// its revision. So this also waits until the member has applied that commit index.
 async fn applied_status(
     client: &ClusterClient,
     name: &str,
@@ -161,8 +161,9 @@ async fn applied_status(
         }
     };
     let status = wait_until_applied(index).await?;
-    wait_until_applied(status.raft_index).await?;
-    Ok(status)
+    // etcd reports the term of its last applied entry.
+    let raft_term = wait_until_applied(status.raft_index).await?.raft_term;
+    Ok(StatusResponse { raft_term, ..status })
 }
 
 impl Etcd for RunningEtcd {
