@@ -48,7 +48,7 @@ ordinary_work() {
   rm -f /run/snapshot.db
 }
 
-# burst COUNT [LOAD-FLAG...]: sends all puts at once. None may fail.
+# burst COUNT [LOAD-FLAG...]: sends all puts at once. None may fail, unless a flag allows it.
 burst() {
   survives "$1 puts of 1 MiB at once" \
     load -prefix /l/ -n "$1" -parallel "$1" -conns 40 -keys 1 -size 1048576 "${@:2}" put

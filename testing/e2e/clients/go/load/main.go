@@ -38,6 +38,7 @@ var (
 	window    = flag.Int("window", 0, "HTTP/2 window in bytes; by default Go adapts it")
 	acks      = flag.String("acks", os.DevNull, "file with the numbers of acknowledged calls")
 	mayRefuse = flag.Bool("may-refuse", false, "go on after calls that are refused as too many")
+	mayRepeat = flag.Bool("may-repeat", false, "repeat calls that time out at the member")
 	leaseTTL  = flag.Duration("lease", 0, "TTL of a lease to renew on the first connection")
 	timeLimit = flag.Duration("for", 15*time.Minute, "time limit")
 )
@@ -83,7 +84,12 @@ func isRefused(err error) bool {
 		err != nil && strings.Contains(err.Error(), "etcdserver: too many requests")
 }
 
-// Makes this many calls, and records each success in -acks. A worker ends at its first error.
+func hasTimedOut(err error) bool {
+	return err != nil && strings.HasSuffix(err.Error(), "etcdserver: request timed out")
+}
+
+// Makes this many calls, and records each success in -acks. A worker ends at the first error
+// that no flag allows.
 func run(ctx context.Context, call call, total int) {
 	pool := connect()
 	ackFile := must(os.OpenFile(*acks, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
@@ -91,7 +97,7 @@ func run(ctx context.Context, call call, total int) {
 		stop := keepLease(ctx, pool[0])
 		defer stop()
 	}
-	var next, done, refused atomic.Int64
+	var next, done, refused, repeats atomic.Int64
 	var workers sync.WaitGroup
 	failures := make(chan error, *parallel)
 	for worker := range *parallel {
@@ -100,6 +106,10 @@ func run(ctx context.Context, call call, total int) {
 			for taken := int(next.Add(1)); taken <= total; taken = int(next.Add(1)) {
 				n := *first + taken - 1
 				err := call(ctx, conn, n)
+				for *mayRepeat && hasTimedOut(err) {
+					repeats.Add(1)
+					err = call(ctx, conn, n)
+				}
 				if *mayRefuse && isRefused(err) {
 					refused.Add(1)
 					continue
@@ -114,7 +124,8 @@ func run(ctx context.Context, call call, total int) {
 		})
 	}
 	workers.Wait()
-	fmt.Printf("%s: %d of %d calls, %d refused\n", flag.Arg(0), done.Load(), total, refused.Load())
+	fmt.Printf("%s: %d of %d calls, %d refused, %d repeats\n",
+		flag.Arg(0), done.Load(), total, refused.Load(), repeats.Load())
 	close(failures)
 	check(<-failures)
 }

@@ -1,13 +1,15 @@
-//! Members shrink after a burst. While one is down, the others keep only a bounded part of the log.
+//! Members serve a burst, and shrink after it. While one is down, the others keep only a bounded
+//! part of the log.
 //!
 //! Long run: `PINTLE_ROUNDS=200 cargo test --release -p pintle-e2e cluster::memory -- --nocapture`.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use pintle_e2e::{Client, Cluster, Server};
+use pintle_e2e::{Client, Cluster, GrpcClient, Server};
 use pintle_env::Random;
 use pintle_proto::etcdserverpb::{CompactionRequest, PutRequest};
+use tokio::task::JoinSet;
 
 const VALUE_BYTES: usize = 32 << 10;
 const WRITES_PER_ROUND: usize = 400;
@@ -53,6 +55,29 @@ fn memory_and_log_stay_bounded_while_a_member_is_down() {
     }
     cluster.restart(down).unwrap();
     cluster.check_equal_hashes().unwrap();
+}
+
+/// The budget of requests is that of a member with 128 MiB, so most of the puts must wait.
+#[test]
+fn no_put_of_a_burst_at_all_members_fails() {
+    const PUTS_PER_CONNECTION: usize = 12;
+    let pintle = Server::pintle();
+    let flags = ["--request-memory-bytes=4194304", "--unsafe-no-fsync"];
+    let cluster = Cluster::start_with_stable_leader("waiting", &[&pintle; 3], &flags).unwrap();
+    let put = PutRequest { key: "k".into(), value: vec![0; 1 << 20].into(), ..Default::default() };
+    let burst = async |grpc: &GrpcClient| {
+        let start = |_| {
+            let (grpc, put) = (grpc.clone(), put.clone());
+            async move { grpc.call(&put).await.unwrap() }
+        };
+        (0..PUTS_PER_CONNECTION).map(start).collect::<JoinSet<_>>().join_all().await
+    };
+    std::thread::scope(|scope| {
+        for at in cluster.running().repeat(4) {
+            let client = Client::connect(cluster.member(at)).unwrap();
+            scope.spawn(move || client.block_on(burst));
+        }
+    });
 }
 
 #[test]
