@@ -1,17 +1,25 @@
+import io.netty.util.concurrent.Promise;
+import java.io.IOException;
 import java.net.URI;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.stream.Collectors;
 import mousio.client.retry.RetryWithTimeout;
 import mousio.etcd4j.EtcdClient;
+import mousio.etcd4j.EtcdSecurityContext;
 import mousio.etcd4j.promises.EtcdResponsePromise;
 import mousio.etcd4j.requests.EtcdKeyRequest;
+import mousio.etcd4j.requests.EtcdRequest;
 import mousio.etcd4j.responses.EtcdException;
 import mousio.etcd4j.responses.EtcdKeysResponse;
 import mousio.etcd4j.responses.EtcdKeysResponse.EtcdNode;
+import mousio.etcd4j.transport.EtcdNettyClient;
 
 /**
  * Calls a cluster with etcd4j and prints the results, without indexes and times. The output must be
@@ -34,7 +42,7 @@ public final class Main {
         Arrays.stream(arguments[1].split(","))
             .map(endpoint -> URI.create("http://" + endpoint))
             .toArray(URI[]::new);
-    try (EtcdClient client = new EtcdClient(members)) {
+    try (EtcdClient client = new EtcdClient(new WaitingTransport(members))) {
       client.setRetryHandler(new RetryWithTimeout(50, TIMEOUT_MS));
       Main main = new Main(client);
       if (arguments[0].equals("tour")) {
@@ -91,18 +99,17 @@ public final class Main {
 
   private void changes() throws Exception {
     long index = client.put("watched/key", "1").send().get().node.modifiedIndex;
-    EtcdResponsePromise<EtcdKeysResponse> change =
-        client.getDir("watched").recursive().waitForChange(index + 1).send();
+    EtcdKeyRequest watch = client.getDir("watched").recursive().waitForChange(index + 1);
+    Future<EtcdKeysResponse> change = ForkJoinPool.commonPool().submit(() -> watch.send().get());
     client.put("watched/key", "2").send().get();
     show("change", change.get());
     client.put("watched/key", "3").send().get();
     show("old change", client.get("watched/key").waitForChange(index + 1));
     List<EtcdKeysResponse> seen = new ArrayList<>();
     for (int number = 0; number < 3; number++) {
-      EtcdResponsePromise<EtcdKeysResponse> next =
-          client.get("watched/key").waitForChange(index).send();
-      seen.add(next.get());
-      index = next.get().node.modifiedIndex + 1;
+      EtcdKeysResponse next = client.get("watched/key").waitForChange(index).send().get();
+      seen.add(next);
+      index = next.node.modifiedIndex + 1;
     }
     System.out.println(
         "changes: " + seen.stream().map(one -> one.node.value).collect(Collectors.toList()));
@@ -161,5 +168,32 @@ public final class Main {
       text.append(node.nodes.stream().map(Main::describe).collect(Collectors.toList()));
     }
     return text.toString();
+  }
+
+  /**
+   * A transport whose {@code send} returns only when etcd4j has stored the result.
+   *
+   * <p>etcd4j stores it in a listener of Netty's promise. If {@code get} is called after that
+   * promise is done and before the listener has run, it throws an IOException without a cause.
+   */
+  private static final class WaitingTransport extends EtcdNettyClient {
+    WaitingTransport(URI[] members) {
+      super(EtcdSecurityContext.NONE, members);
+    }
+
+    @Override
+    public <R> EtcdResponsePromise<R> send(EtcdRequest<R> request) throws IOException {
+      EtcdResponsePromise<R> result = super.send(request);
+      Promise<R> attempt;
+      // A retry cancels the promise of the previous attempt.
+      do {
+        attempt = result.getNettyPromise();
+        CompletableFuture<Void> stored = new CompletableFuture<>();
+        // Netty calls listeners in the order in which they were added.
+        attempt.addListener(done -> stored.complete(null));
+        stored.join();
+      } while (attempt != result.getNettyPromise());
+      return result;
+    }
   }
 }
