@@ -100,7 +100,12 @@ public final class Main {
   private void changes() throws Exception {
     long index = client.put("watched/key", "1").send().get().node.modifiedIndex;
     EtcdKeyRequest watch = client.getDir("watched").recursive().waitForChange(index + 1);
+    // The watch needs another thread, because WaitingTransport blocks until the reply.
     Future<EtcdKeysResponse> change = ForkJoinPool.commonPool().submit(() -> watch.send().get());
+    // Without this wait, the reply can come from the history of events.
+    while (!change.isDone() && client.getStoreStats().watchers() == 0) {
+      Thread.sleep(5);
+    }
     client.put("watched/key", "2").send().get();
     show("change", change.get());
     client.put("watched/key", "3").send().get();
