@@ -19,8 +19,9 @@ use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    DigitallySignedStruct, DistinguishedName, Error, HandshakeKind, PeerMisbehaved, ServerConfig,
-    ServerConnection, SignatureScheme, SupportedCipherSuite, Tls12CipherSuite, Tls13CipherSuite,
+    DigitallySignedStruct, DistinguishedName, Error, HandshakeKind, PeerMisbehaved,
+    ProtocolVersion, ServerConfig, ServerConnection, SignatureScheme, SupportedCipherSuite,
+    Tls12CipherSuite, Tls13CipherSuite,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsAcceptor;
@@ -39,7 +40,8 @@ const SERVER_NAME: [u8; 2] = [0, 0];
 const HIDDEN_NAME: [u8; 2] = [0xff, 0x70];
 /// The only type of server name that rustls accepts. etcd ignores the others.
 const HOST_NAME: u8 = 0;
-const MAX_RECORD_BYTES: u16 = 1 << 14;
+/// The longest record that rustls accepts.
+const MAX_RECORD_BYTES: u16 = (1 << 14) + 2047;
 
 /// Performs a handshake. `for_odd_names` must use [`restoring_provider`] and [`RestoringVerifier`].
 pub(super) async fn accept(
@@ -65,7 +67,7 @@ pub(super) async fn accept(
     TlsAcceptor::from(Arc::clone(config)).accept_with(stream, |new| *new = *session).await
 }
 
-/// A ClientHello, as far as it has arrived in well-formed records. rustls reports all errors.
+/// A ClientHello, as far as it has arrived in records that rustls accepts. rustls reports errors.
 #[derive(Default)]
 struct Hello {
     message: Vec<u8>,
@@ -80,14 +82,17 @@ impl Hello {
         while hello.lacks_bytes() && hello.other_header.is_none() {
             let mut header = [0; 5];
             stream.read_exact(&mut header).await?;
-            let [kind, major_version, _, len @ ..] = header;
-            match (kind, major_version, u16::from_be_bytes(len)) {
-                (HANDSHAKE, 3, len @ 1..=MAX_RECORD_BYTES) => {
+            let [kind, major, minor, len @ ..] = header;
+            let has_valid_version = is_record_version(major, minor);
+            match (kind, u16::from_be_bytes(len)) {
+                (HANDSHAKE, len @ 1..=MAX_RECORD_BYTES) if has_valid_version => {
                     // The memory grows with the bytes that arrive, beyond the size of usual ones.
                     hello.message.reserve(usize::from(len).min(2048));
                     (&mut *stream).take(len.into()).read_to_end(&mut hello.message).await?;
                 }
-                (CHANGE_CIPHER_SPEC, 3, 1) if may_skip => _ = stream.read_u8().await?,
+                (CHANGE_CIPHER_SPEC, 1) if has_valid_version && may_skip => {
+                    _ = stream.read_u8().await?;
+                }
                 _ => hello.other_header = Some(header),
             }
             may_skip = false;
@@ -130,6 +135,12 @@ impl Hello {
         }
         Ok(())
     }
+}
+
+/// Whether rustls accepts this version in a record. It also accepts those of SSL 2 and DTLS.
+fn is_record_version(major: u8, minor: u8) -> bool {
+    let version = ProtocolVersion::from(u16::from_be_bytes([major, minor]));
+    major == 3 || !matches!(version, ProtocolVersion::Unknown(_))
 }
 
 /// Returns a copy of a ClientHello in which the extension with an odd name has another type.
@@ -292,6 +303,14 @@ mod tests {
         [&[CLIENT_HELLO, 0, 0, 61][..], &[3; 34], fields, &name].concat()
     }
 
+    fn config() -> Arc<ServerConfig> {
+        let own = rcgen::generate_simple_self_signed([]).unwrap();
+        let builder = ServerConfig::builder_with_provider(restoring_provider(&TlsInfo::default()));
+        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let config = builder.with_single_cert(vec![own.cert.into()], own.signing_key.into());
+        Arc::new(config.unwrap())
+    }
+
     #[test]
     fn hiding_a_name_can_be_undone_whatever_the_message_is() {
         assert_eq!(find_odd_name(&hello(*b"store"), SERVER_NAME), None);
@@ -327,14 +346,25 @@ mod tests {
         let header = &[HANDSHAKE, 3, 3, 0, 90][..];
         client.write_all(&[header, &first, header, &second].concat()).await.unwrap();
 
-        let own = rcgen::generate_simple_self_signed([]).unwrap();
-        let builder = ServerConfig::builder_with_provider(restoring_provider(&TlsInfo::default()));
-        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        let config = builder.with_single_cert(vec![own.cert.into()], own.signing_key.into());
-        let config = Arc::new(config.unwrap());
+        let config = config();
         let error = accept(&config, &config, Stream::Unix(server)).await.unwrap_err();
         let expected = Error::from(PeerMisbehaved::ServerNameDifferedOnRetry);
         assert_eq!(error.downcast::<Error>().unwrap(), expected);
+    }
+
+    /// Otherwise rustls would read the rest of the ClientHello by itself, and see an odd name.
+    #[tokio::test]
+    async fn reading_gives_up_at_exactly_the_records_that_rustls_refuses() {
+        let config = config();
+        for [high, low] in (0..=u16::MAX).map(u16::to_be_bytes) {
+            for header in [[HANDSHAKE, high, low, 0, 1], [HANDSHAKE, 3, 3, high, low]] {
+                let mut session = ServerConnection::new(Arc::clone(&config)).unwrap();
+                session.read_tls(&mut &header[..]).unwrap();
+                let hello = Hello::read(&mut &header[..], false).await;
+                let gives_up = hello.is_ok_and(|hello| hello.other_header.is_some());
+                assert_eq!(gives_up, session.process_new_packets().is_err(), "{header:02x?}");
+            }
+        }
     }
 
     #[tokio::test]
