@@ -40,8 +40,10 @@ const SERVER_NAME: [u8; 2] = [0, 0];
 const HIDDEN_NAME: [u8; 2] = [0xff, 0x70];
 /// The only type of server name that rustls accepts. etcd ignores the others.
 const HOST_NAME: u8 = 0;
-/// The longest record that rustls accepts.
-const MAX_RECORD_BYTES: u16 = (1 << 14) + 2047;
+/// The longest payload of an unencrypted record that TLS allows.
+const MAX_LEGAL_RECORD_BYTES: u16 = 1 << 14;
+/// The longest payload of a record that rustls accepts: one byte less than its `MAX_PAYLOAD`.
+const MAX_ACCEPTED_RECORD_BYTES: u16 = (1 << 14) + 2047;
 
 /// Performs a handshake. `for_odd_names` must use [`restoring_provider`] and [`RestoringVerifier`].
 pub(super) async fn accept(
@@ -67,10 +69,12 @@ pub(super) async fn accept(
     TlsAcceptor::from(Arc::clone(config)).accept_with(stream, |new| *new = *session).await
 }
 
-/// A ClientHello, as far as it has arrived in records that rustls accepts. rustls reports errors.
+/// A ClientHello, as far as it has arrived in valid handshake records. rustls reports all errors.
 #[derive(Default)]
 struct Hello {
     message: Vec<u8>,
+    /// The offset in `message` of the last record's payload.
+    last_record_at: usize,
     /// The header of the record that has interrupted the message.
     other_header: Option<[u8; 5]>,
 }
@@ -85,7 +89,8 @@ impl Hello {
             let [kind, major, minor, len @ ..] = header;
             let has_valid_version = is_record_version(major, minor);
             match (kind, u16::from_be_bytes(len)) {
-                (HANDSHAKE, len @ 1..=MAX_RECORD_BYTES) if has_valid_version => {
+                (HANDSHAKE, len @ 1..=MAX_ACCEPTED_RECORD_BYTES) if has_valid_version => {
+                    hello.last_record_at = hello.message.len();
                     // The memory grows with the bytes that arrive, beyond the size of usual ones.
                     hello.message.reserve(usize::from(len).min(2048));
                     (&mut *stream).take(len.into()).read_to_end(&mut hello.message).await?;
@@ -121,8 +126,11 @@ impl Hello {
 
     fn process(self, session: &mut ServerConnection) -> io::Result<()> {
         let message = change_type(&self.message, SERVER_NAME, HIDDEN_NAME).unwrap_or(self.message);
+        // The last record stays whole, so that rustls refuses bytes after the ClientHello in it.
+        let (earlier, last) = message.split_at(self.last_record_at);
+        let last = (!last.is_empty()).then_some(last);
         let mut records = Vec::new();
-        for part in message.chunks(MAX_RECORD_BYTES.into()) {
+        for part in earlier.chunks(MAX_LEGAL_RECORD_BYTES.into()).chain(last) {
             records.extend([HANDSHAKE, 3, 3]);
             records.extend(u16::try_from(part.len()).expect("a record is short").to_be_bytes());
             records.extend(part);
@@ -137,7 +145,7 @@ impl Hello {
     }
 }
 
-/// Whether rustls accepts this version in a record. It also accepts those of SSL 2 and DTLS.
+/// Whether rustls accepts this version in a record: any 3.x, SSL 2 or DTLS.
 fn is_record_version(major: u8, minor: u8) -> bool {
     let version = ProtocolVersion::from(u16::from_be_bytes([major, minor]));
     major == 3 || !matches!(version, ProtocolVersion::Unknown(_))
@@ -303,6 +311,38 @@ mod tests {
         [&[CLIENT_HELLO, 0, 0, 61][..], &[3; 34], fields, &name].concat()
     }
 
+    /// Returns a ClientHello of `len` bytes with an odd name. It offers TLS 1.3, X25519 and ECDSA,
+    /// but no key share, so the server asks for a second ClientHello.
+    fn hello_without_key_share(len: usize) -> Vec<u8> {
+        let extensions = b"\0\x2b\0\x03\x02\x03\x04\0\x0a\0\x04\0\x02\0\x1d\
+            \0\x0d\0\x04\0\x02\x04\x03\0\x33\0\x02\0\0\0\0\0\x0a\0\x08\0\0\x05[::1]";
+        // With empty padding, the message has 94 bytes.
+        let padding = [&[0, 21][..], &field(&vec![0; len - 94])].concat();
+        let extensions = field(&[&extensions[..], &padding].concat());
+        let body = [&[3; 34][..], b"\0\0\x02\x13\x01\x01\0", &extensions].concat();
+        let message = [&[CLIENT_HELLO, 0][..], &field(&body)].concat();
+        assert_eq!(message.len(), len);
+        message
+    }
+
+    fn field(content: &[u8]) -> Vec<u8> {
+        [&u16::try_from(content.len()).unwrap().to_be_bytes(), content].concat()
+    }
+
+    fn record(content: &[u8]) -> Vec<u8> {
+        [&[HANDSHAKE, 3, 3][..], &field(content)].concat()
+    }
+
+    /// Sends the input and nothing more. Returns the server's error and the first byte it sent.
+    async fn handshake(input: &[u8]) -> (io::Error, u8) {
+        let (mut client, server) = tokio::net::UnixStream::pair().unwrap();
+        client.write_all(input).await.unwrap();
+        client.shutdown().await.unwrap();
+        let config = config();
+        let error = accept(&config, &config, Stream::Unix(server)).await.unwrap_err();
+        (error, client.read_u8().await.unwrap())
+    }
+
     fn config() -> Arc<ServerConfig> {
         let own = rcgen::generate_simple_self_signed([]).unwrap();
         let builder = ServerConfig::builder_with_provider(restoring_provider(&TlsInfo::default()));
@@ -335,26 +375,42 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_second_hello_whose_name_is_already_hidden_is_refused() {
-        // TLS 1.3, X25519 and ECDSA, but no key share, so the server asks for a second ClientHello.
-        let fields =
-            b"\0\0\x02\x13\x01\x01\0\0\x2b\0\x2b\0\x03\x02\x03\x04\0\x0a\0\x04\0\x02\0\x1d\
-            \0\x0d\0\x04\0\x02\x04\x03\0\x33\0\x02\0\0\0\0\0\x0a\0\x08\0\0\x05[::1]";
-        let first = [&[CLIENT_HELLO, 0, 0, 86][..], &[3; 34], fields].concat();
-        let second = change_type(&first, SERVER_NAME, HIDDEN_NAME).unwrap();
-        let (mut client, server) = tokio::net::UnixStream::pair().unwrap();
-        let header = &[HANDSHAKE, 3, 3, 0, 90][..];
-        client.write_all(&[header, &first, header, &second].concat()).await.unwrap();
+    async fn an_odd_name_is_served_in_unusual_records() {
+        let mut with_dtls_version = record(&hello_without_key_share(200));
+        with_dtls_version[1..3].copy_from_slice(&[0xfe, 0xfc]);
+        for input in
+            [with_dtls_version, record(&hello_without_key_share(MAX_ACCEPTED_RECORD_BYTES.into()))]
+        {
+            let (error, reply) = handshake(&input).await;
+            assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
+            assert_eq!(reply, HANDSHAKE);
+        }
+    }
 
-        let config = config();
-        let error = accept(&config, &config, Stream::Unix(server)).await.unwrap_err();
+    #[tokio::test]
+    async fn a_second_hello_whose_name_is_already_hidden_is_refused() {
+        let first = hello_without_key_share(200);
+        let second = change_type(&first, SERVER_NAME, HIDDEN_NAME).unwrap();
+        let (error, _) = handshake(&[record(&first), record(&second)].concat()).await;
         let expected = Error::from(PeerMisbehaved::ServerNameDifferedOnRetry);
         assert_eq!(error.downcast::<Error>().unwrap(), expected);
     }
 
-    /// Otherwise rustls would read the rest of the ClientHello by itself, and see an odd name.
     #[tokio::test]
-    async fn reading_gives_up_at_exactly_the_records_that_rustls_refuses() {
+    async fn a_second_hello_in_the_last_record_of_the_first_is_refused() {
+        let second = change_type(&hello_without_key_share(200), SERVER_NAME, HIDDEN_NAME).unwrap();
+        for len in [200, MAX_LEGAL_RECORD_BYTES, MAX_ACCEPTED_RECORD_BYTES] {
+            let both = [hello_without_key_share(len.into()), second.clone()].concat();
+            let (start, end) = both.split_at(usize::from(len) - 1);
+            let (error, _) = handshake(&[record(start), record(end)].concat()).await;
+            let expected = Error::from(PeerMisbehaved::KeyEpochWithPendingFragment);
+            assert_eq!(error.downcast::<Error>().unwrap(), expected, "{len}");
+        }
+    }
+
+    /// If the reader gave up earlier, rustls would read the rest and see the odd name.
+    #[tokio::test]
+    async fn the_reader_and_rustls_refuse_the_same_headers_of_handshake_records() {
         let config = config();
         for [high, low] in (0..=u16::MAX).map(u16::to_be_bytes) {
             for header in [[HANDSHAKE, high, low, 0, 1], [HANDSHAKE, 3, 3, high, low]] {
