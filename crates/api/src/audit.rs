@@ -194,7 +194,7 @@ fn keys_of_call(service: &str, method: &str, request: &Bytes) -> Vec<KeyRange> {
         M::decode(request.clone()).map_or_else(|_| Vec::new(), keys)
     }
     let keys_below = |name: &Bytes| {
-        let [key, range_end] = [b'/', b'0'].map(|end| [&name[..], &[end]].concat().into());
+        let [key, range_end] = b"/0".map(|end| [&name[..], &[end]].concat().into());
         vec![KeyRange::new(&key, &range_end)]
     };
     match (service, method) {

@@ -168,7 +168,7 @@ impl Auth {
 fn token_text(credentials: &Credentials) -> Option<&str> {
     let token = credentials.token.as_ref().or(credentials.authorization.as_ref())?;
     let text = std::str::from_utf8(token).unwrap_or_default();
-    Some(text.strip_prefix("Bearer ").unwrap_or(text))
+    Some(text.trim_prefix("Bearer "))
 }
 
 /// Returns the first six bytes of the token's SHA-256 in hexadecimal, which is safe to log.

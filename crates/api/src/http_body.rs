@@ -1,7 +1,6 @@
 //! Requests of plain HTTP, and the bodies of requests and responses.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -116,7 +115,7 @@ pub enum HttpBody {
     /// The complete body.
     Whole(Bytes),
     /// Messages of a stream as lines of JSON.
-    Stream(UnsyncBoxBody<Bytes, Infallible>),
+    Stream(UnsyncBoxBody<Bytes, !>),
 }
 
 impl HttpBody {
@@ -128,12 +127,12 @@ impl HttpBody {
 
 impl Body for HttpBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         let bytes = match self.get_mut() {
             Self::Whole(bytes) if bytes.is_empty() => None,
             Self::Whole(bytes) => Some(std::mem::take(bytes)),

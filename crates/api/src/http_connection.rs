@@ -105,7 +105,7 @@ where
             request.client_gone = Some(Box::pin(poll_fn(move |cx| stream.poll_closed(cx))));
             request.upgraded = Some(upgrade_slot);
             let response = host.answer(listener_kind, request).await;
-            Ok::<_, std::convert::Infallible>(response)
+            Ok::<_, !>(response)
         }
     });
     // A client that closes its half after a request still wants the response.

@@ -16,7 +16,6 @@ mod store_check;
 mod survey;
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -101,7 +100,7 @@ impl Quotas {
     }
 
     /// Runs the periodic tasks of the quotas. To be called once.
-    pub async fn watch(&self) -> Infallible {
+    pub async fn watch(&self) -> ! {
         tokio::select! {
             never = self.report() => never,
             never = self.release_abandoned() => never,
@@ -109,7 +108,7 @@ impl Quotas {
     }
 
     /// Frees the space of writes with unknown results, once a later entry has been applied.
-    async fn release_abandoned(&self) -> Infallible {
+    async fn release_abandoned(&self) -> ! {
         let mut abandoned = HashMap::new();
         loop {
             tokio::time::sleep(SETTLE_INTERVAL).await;

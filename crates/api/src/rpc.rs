@@ -260,7 +260,7 @@ impl<H> Table<H> {
 
     /// Returns grpc-go's error for a path that is not in the table.
     pub(crate) fn unknown(&self, path: &str) -> Status {
-        let name = path.strip_prefix('/').unwrap_or(path);
+        let name = path.trim_prefix('/');
         let text = match name.rsplit_once('/') {
             None => format!("malformed method name: {path:?}"),
             Some((service, method)) if self.rows.values().any(|rpc| rpc.service == service) => {

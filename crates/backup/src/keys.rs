@@ -85,7 +85,7 @@ impl Key {
         let digits: Vec<u32> =
             line.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
         let bytes: Vec<u8> =
-            digits.chunks_exact(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect();
+            digits.as_chunks().0.iter().map(|[high, low]| (high << 4 | low) as u8).collect();
         bytes.try_into().ok().filter(|_| digits.len() == 2 * KEY_BYTES).map(Self)
     }
 

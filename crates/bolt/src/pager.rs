@@ -72,7 +72,7 @@ impl Pager {
         let run = PageRun { start: id, len: u64::from(overflow) + 1 };
         let table = start.get(HEADER_LEN..HEADER_LEN + usize::from(count) * ELEMENT_LEN);
         let is_plain = table.is_some_and(|table| {
-            let mut elements = table.chunks_exact(ELEMENT_LEN);
+            let mut elements = table.as_chunks::<ELEMENT_LEN>().0.iter();
             elements
                 .all(|element| u32_at(element, 0).is_some_and(|flags| flags & BUCKET_ELEMENT == 0))
         });

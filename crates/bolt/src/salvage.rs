@@ -166,7 +166,7 @@ impl Salvage<'_> {
 
     /// Appends a single page to `bytes`.
     fn read_one(&self, id: u64, bytes: &mut Vec<u8>) -> Option<Condition> {
-        let start = Some(bytes.len()).filter(|_| (2..self.high_water).contains(&id))?;
+        let start = (2..self.high_water).contains(&id).then_some(bytes.len())?;
         bytes.resize(start + self.pager.page_size, 0);
         let page = bytes.get_mut(start..)?;
         self.pager.fill_unverified(page, id).ok()?;

@@ -43,7 +43,7 @@ impl Endpoint {
             Some((scheme, rest))
                 if rest.starts_with("//") || matches!(scheme, "unix" | "unixs") =>
             {
-                (Some(scheme.to_ascii_lowercase()), rest.strip_prefix("//").unwrap_or(rest))
+                (Some(scheme.to_ascii_lowercase()), rest.trim_prefix("//"))
             }
             _ => (None, text),
         };

@@ -29,7 +29,7 @@ fn not_empty<'de, D: Deserializer<'de>>(yaml: D) -> Result<Option<Spanned<String
 
 /// Reads the contents of a quota file. The error is the first problem, with its line.
 pub fn parse(bytes: &[u8]) -> Result<QuotaRules, Finding> {
-    let options = serde_saphyr::options! { with_snippet: false };
+    let options = serde_saphyr::options! { with_snippet: false, coerce_quoted_scalars: true };
     let documents: Vec<Vec<Rule>> =
         serde_saphyr::from_str_multiple_with_options(&config_file::decode(bytes)?, options)
             .map_err(|error| {
@@ -87,7 +87,8 @@ mod tests {
         let expected = format!("{:?}", parse(RULES.as_bytes()).unwrap());
         let windows = format!("\u{feff}# Quotas\n---\n{RULES}").replace('\n', "\r\n");
         let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let json = br#"[{"prefix": "/a/*/", "bytes": 1610612736, "keys": "500k"}]"#;
+        let json =
+            br#"[{"prefix": "/a/*/", "bytes": 1610612736, "keys": "500k", "enforce": "true"}]"#;
         for file in [windows.as_bytes(), &utf16, json] {
             assert_eq!(format!("{:?}", parse(file).unwrap()), expected);
         }

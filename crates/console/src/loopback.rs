@@ -1,6 +1,5 @@
 //! The HTTP server of `ctl console`.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ const MAX_BODY_BYTES: usize = 16 << 20;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves the connections of a listener.
-pub async fn serve(console: Console, listener: TcpListener) -> Infallible {
+pub async fn serve(console: Console, listener: TcpListener) -> ! {
     let console = Arc::new(console);
     loop {
         let Ok((socket, _)) = listener.accept().await else {

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use pintle_cli::{Flags, did_you_mean};
 use pintle_client::split_endpoints;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::global_flags::GLOBAL_FLAGS;
 use crate::{Context, Error};
@@ -48,7 +48,15 @@ pub(crate) struct Contexts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<String>,
     /// The contexts by name.
+    #[serde(deserialize_with = "allow_empty")]
     pub(crate) contexts: BTreeMap<String, Settings>,
+}
+
+/// Reads the contexts. Whoever deletes the last context or setting by hand leaves only a key.
+fn allow_empty<'de, D: Deserializer<'de>>(yaml: D) -> Result<BTreeMap<String, Settings>, D::Error> {
+    let contexts: Option<BTreeMap<String, Option<Settings>>> = Option::deserialize(yaml)?;
+    let contexts = contexts.into_iter().flatten();
+    Ok(contexts.map(|(name, settings)| (name, settings.unwrap_or_default())).collect())
 }
 
 impl Contexts {
@@ -254,4 +262,15 @@ fn replace_file(path: &Path, text: &str) -> io::Result<()> {
         let _ = fs::remove_file(&new);
     }
     written
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_without_a_value_is_empty() {
+        assert!(Contexts::parse("current:\ncontexts:\n").unwrap().contexts.is_empty());
+        assert!(Contexts::parse("contexts:\n  prod:\n").unwrap().get("prod").unwrap().is_empty());
+    }
 }

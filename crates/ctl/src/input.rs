@@ -24,8 +24,8 @@ pub(crate) fn without_byte_order_mark(line: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns a line without its LF or CRLF.
 pub(crate) fn without_line_break(line: &[u8]) -> &[u8] {
-    let line = line.strip_suffix(b"\n").unwrap_or(line);
-    line.strip_suffix(b"\r").unwrap_or(line)
+    let line = line.trim_suffix(b"\n");
+    line.trim_suffix(b"\r")
 }
 
 /// Prints the number of the line that has caused an error, and returns the error. Its text stays

@@ -43,7 +43,7 @@ impl Metrics {
         let samples = text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
             let (series, value) = line.rsplit_once(' ')?;
             let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-            let labels = labels.strip_suffix('}').unwrap_or(labels);
+            let labels = labels.trim_suffix('}');
             let (name, labels) = (name.to_owned(), labels.to_owned());
             Some(Sample { name, labels, value: value.parse().ok()? })
         });

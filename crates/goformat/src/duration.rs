@@ -55,7 +55,7 @@ impl GoDuration {
         let invalid = || ParseDurationError::Invalid(text.to_owned());
         let (negative, mut rest) = match text.strip_prefix('-') {
             Some(rest) => (true, rest),
-            None => (false, text.strip_prefix('+').unwrap_or(text)),
+            None => (false, text.trim_prefix('+')),
         };
         if rest == "0" {
             return Ok(GoDuration(0));

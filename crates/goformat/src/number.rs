@@ -43,7 +43,7 @@ pub fn parse_uint(text: &str, bits: u32) -> Result<u64, ParseNumberError> {
 pub fn parse_int(text: &str) -> Result<i64, ParseNumberError> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(digits) => (true, digits),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
+        None => (false, text.trim_prefix('+')),
     };
     let magnitude = i128::from(parse_uint(digits, 64)?);
     let value = if negative { -magnitude } else { magnitude };

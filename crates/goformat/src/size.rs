@@ -31,7 +31,7 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     let number = text.trim_end_matches(|it: char| it.is_ascii_alphabetic());
     let unit = &text[number.len()..];
     let power = |letter| b"kmgtp".iter().position(|it| it == letter).map(|at| at as u32 + 1);
-    let factor = match unit.strip_suffix('b').unwrap_or(unit).as_bytes() {
+    let factor = match unit.trim_suffix('b').as_bytes() {
         // `500.000` may mean half a million.
         [] if !number.contains('.') => 1,
         [letter] => 1000_u128.pow(power(letter)?),

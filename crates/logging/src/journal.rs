@@ -52,7 +52,7 @@ fn journal_entry(line: &[u8], identifier: &str) -> Vec<u8> {
     let mut entry =
         format!("PRIORITY={priority}\nPACKAGE={package}\nSYSLOG_IDENTIFIER={identifier}\nMESSAGE=")
             .into_bytes();
-    entry.extend_from_slice(line.strip_suffix(b"\n").unwrap_or(line));
+    entry.extend_from_slice(line.trim_suffix(b"\n"));
     entry.push(b'\n');
     entry
 }

@@ -210,7 +210,7 @@ impl RotatingFile {
             return None;
         }
         let local = DateTime::strptime(TIME_FORMAT, seconds).ok()?;
-        let instant = local.to_zoned(self.zone()).ok()?.timestamp();
+        let instant = local.to_zoned_datetime(self.zone()).ok()?.timestamp();
         let seconds = u64::try_from(instant.as_second()).ok()?;
         Some(Duration::from_secs(seconds) + Duration::from_millis(milliseconds.parse().ok()?))
     }

@@ -23,7 +23,6 @@ mod names;
 mod source;
 mod target;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -148,10 +147,10 @@ impl Migration {
     }
 
     /// Copies all keys and then each change. Ends only with an error.
-    pub async fn follow(&self) -> Result<Infallible, Failure> {
+    pub async fn follow(&self) -> Result<!, Failure> {
         let mut copier = self.open(self.resync).await?;
         loop {
-            let Err(error): Result<Infallible, _> = copier.follow().await;
+            let Err(error): Result<!, _> = copier.follow().await;
             if !error.is_transient() {
                 return Err(error);
             }

@@ -5,6 +5,7 @@ mod leadership;
 mod learner_limit;
 mod no_leader_warning;
 
+use std::mem::DropGuard;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -132,9 +133,9 @@ impl<'a> Membership<'a> {
         let count_failure = |text: &str| {
             self.context.metrics.promotions_refused.with_label_values(&[text]).inc();
         };
-        let given_up = scopeguard::guard((), |()| count_failure("context canceled"));
+        let given_up = DropGuard::new((), |()| count_failure("context canceled"));
         let outcome = self.promote_here(id).await;
-        scopeguard::ScopeGuard::into_inner(given_up);
+        DropGuard::dismiss(given_up);
         match outcome {
             Ok(members) => {
                 self.context.metrics.learners_promoted.inc();

@@ -4,6 +4,7 @@
 mod tests;
 mod threads;
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -174,7 +175,7 @@ impl Running {
     /// is ready. Never returns.
     pub async fn watch_disk(&self) {
         let (driver, protections) = (&self.node.driver, &self.options.protections);
-        let _stop = scopeguard::guard((), |()| driver.context.supervisor().note_stop());
+        let _stop = DropGuard::new((), |()| driver.context.supervisor().note_stop());
         tokio::join!(
             monitor::watch_stalls(driver, protections.disk_stall_timeout),
             monitor::watch_space(driver, &self.options),

@@ -1,6 +1,5 @@
 //! Request handlers of the peer URLs.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -37,7 +36,7 @@ const MAX_MESSAGE_BYTES: usize = 64 << 20;
 /// Upper limit of the body of other requests.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 
-pub(crate) type Body = BoxBody<Bytes, Infallible>;
+pub(crate) type Body = BoxBody<Bytes, !>;
 pub(crate) type HttpResponse = Response<Body>;
 /// The response to a refused request.
 pub(crate) type ErrorResponse = Box<HttpResponse>;

@@ -1,6 +1,5 @@
 //! The server of the peer URLs, over HTTP/1.1.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
@@ -76,7 +75,7 @@ async fn serve_connection(
             let connection = Arc::clone(&connection);
             async move {
                 let response = handle(&shared, &*authorizer, request, connection).await;
-                Ok::<_, Infallible>(response)
+                Ok::<_, !>(response)
             }
         })
     };

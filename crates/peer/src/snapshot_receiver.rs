@@ -1,5 +1,6 @@
 //! Receives a snapshot from another member.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,10 +42,10 @@ pub(crate) async fn handle_snapshot(
     let begun = Instant::now();
     // This future is dropped if the sender goes away.
     let failures = &shared.metrics.snapshot_receive_failures;
-    let failure = scopeguard::guard((), |()| failures.with_label_values(&labels).inc());
+    let failure = DropGuard::new((), |()| failures.with_label_values(&labels).inc());
     match receive_snapshot(shared, node, body, (sender, &from)).await {
         Ok(()) => {
-            scopeguard::ScopeGuard::into_inner(failure);
+            DropGuard::dismiss(failure);
             let took = begun.elapsed().as_secs_f64();
             shared.metrics.snapshot_receive_time.with_label_values(&labels).observe(took);
             shared.metrics.snapshot_received.with_label_values(&labels).inc();

@@ -1,6 +1,7 @@
 //! Sends a snapshot to a member whose log is too far behind.
 
 use std::io;
+use std::mem::DropGuard;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -77,7 +78,7 @@ async fn send_and_log(
     // The task is aborted if the member is removed.
     let sending = shared.metrics.snapshots_sending.with_label_values(&labels);
     sending.inc();
-    let sending = scopeguard::guard(sending, |gauge| gauge.dec());
+    let sending = DropGuard::new(sending, |gauge| gauge.dec());
     let begun = Instant::now();
     let url = peer.url();
     let turn = peer.pace.is_learner().then_some(&shared.learner_snapshot_turn);

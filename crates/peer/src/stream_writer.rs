@@ -1,7 +1,6 @@
 //! Streams to another member, which that member requests.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
@@ -169,12 +168,12 @@ pub(crate) struct StreamBody {
 
 impl hyper::body::Body for StreamBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         let this = &mut *self;
         let mut buffer = BytesMut::new();
         loop {

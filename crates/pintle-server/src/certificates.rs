@@ -1,7 +1,6 @@
 //! TLS settings of the member's listeners, with certificates generated for `--auto-tls` and
 //! `--peer-auto-tls`, and the log lines about them.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use pintle_config::MemberConfig;
@@ -109,7 +108,7 @@ pub fn certificate_problems(config: &MemberConfig) -> Vec<CertificateProblem> {
 }
 
 /// Reads changed files also while nobody connects, so that each change counts and is logged.
-pub(crate) async fn watch(files: CertificateFiles) -> Infallible {
+pub(crate) async fn watch(files: CertificateFiles) -> ! {
     while !files.is_empty() {
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let files = files.clone();

@@ -1,6 +1,5 @@
 //! Reads `--quota-file` at the start, and again when it changes.
 
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ impl QuotaFile {
     }
 
     /// Turns the quotas on at its first poll, and then keeps them current.
-    pub(crate) async fn watch(&mut self, services: &Services) -> Infallible {
+    pub(crate) async fn watch(&mut self, services: &Services) -> ! {
         let quotas = services.enable_quotas();
         quotas.set_rules(parse(&self.valid).expect("the content was checked"));
         tokio::select! {
@@ -35,7 +34,7 @@ impl QuotaFile {
         }
     }
 
-    async fn reload(&mut self, quotas: &Quotas) -> Infallible {
+    async fn reload(&mut self, quotas: &Quotas) -> ! {
         let (mut previous, mut handled) = (Ok(self.valid.clone()), Ok(self.valid.clone()));
         loop {
             tokio::time::sleep(INTERVAL).await;

@@ -240,7 +240,12 @@ async fn serve(
         let failure = failure.wait_for(Option::is_some).await;
         failure.ok().and_then(|failure| failure.clone())
     };
-    let quotas = async { Some(quota_file.as_mut()?.watch(services).await) };
+    let quotas = async {
+        if let Some(file) = quota_file {
+            file.watch(services).await
+        }
+        std::future::pending::<!>().await
+    };
     let ready = async {
         join(config, running).await?;
         let mut serve_clients = || {
@@ -258,11 +263,11 @@ async fn serve(
             };
             healer.serve_and_settle(config, dialer, running.node(), serve_clients).await?;
             phase.send_replace(Phase::Ready);
-            Ok(healer.watch(config, dialer, running.node()).await)
+            healer.watch(config, dialer, running.node()).await
         };
         tokio::select! {
             biased;
-            Err(error) = serving => Err(error),
+            result = serving => result,
             never = warn_of_founder_options(config, running) => match never {},
             () = running.watch() => Ok(End::Stop(StopReason::Requested)),
         }
@@ -272,7 +277,7 @@ async fn serve(
         Some(failure) = failed => Ok(End::Stop(stop_reason(&failure))),
         _ = stop.changed() => Ok(End::Stop(StopReason::Requested)),
         // Before `ready`, so that the rules apply to the first client.
-        Some(never) = quotas => match never {},
+        never = quotas => match never {},
         never = check_peer_urls(config, running.node()) => match never {},
         end = ready => end,
         () = running.watch_disk() => Ok(End::Stop(StopReason::Requested)),
@@ -293,7 +298,7 @@ async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
 
 /// With `--strict-membership`, fails `/readyz` until the member list has an advertised URL, or
 /// another member reaches this one. That stops a rolling update, and costs the cluster no vote.
-async fn check_peer_urls(config: &MemberConfig, node: &Node) -> std::convert::Infallible {
+async fn check_peer_urls(config: &MemberConfig, node: &Node) -> ! {
     let advertised: Vec<_> = config.advertise.peer.iter().map(ToString::to_string).collect();
     let are_wrong = || {
         let members = node.membership().list();
@@ -313,10 +318,7 @@ async fn check_peer_urls(config: &MemberConfig, node: &Node) -> std::convert::In
 
 /// Warns once there are other members, if this one would form a cluster of its own after a loss of
 /// its data.
-async fn warn_of_founder_options(
-    config: &MemberConfig,
-    running: &Running,
-) -> std::convert::Infallible {
+async fn warn_of_founder_options(config: &MemberConfig, running: &Running) -> ! {
     if config.bootstrap.state != ClusterState::Existing
         && !config.healing.rejoin.is_automatic
         && bootstrap::names_only_itself(config)

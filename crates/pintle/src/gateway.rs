@@ -53,10 +53,7 @@ async fn serve(flags: &Flags) -> Result<Termination, CommandError> {
     }
 }
 
-async fn start<L: DnsLookup>(
-    flags: &Flags,
-    lookup: &L,
-) -> Result<std::convert::Infallible, CommandError> {
+async fn start<L: DnsLookup>(flags: &Flags, lookup: &L) -> Result<!, CommandError> {
     let endpoints = endpoints::resolve(flags, lookup).await?;
     check_for_loop(flags, &endpoints, lookup).await?;
     if endpoints.is_empty() {
@@ -66,7 +63,7 @@ async fn start<L: DnsLookup>(
     let random = Random::from_os();
     systemd::notify_ready();
     let proxy = TcpProxy::new(endpoints, flags.duration("retry-delay").to_std(), random);
-    Ok(proxy.run(listener).await)
+    proxy.run(listener).await
 }
 
 /// Refuses endpoints that resolve to the gateway's own listen address: it would connect to itself.

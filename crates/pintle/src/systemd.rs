@@ -1,6 +1,5 @@
 //! Notifies systemd that the member is ready, or needs more time (`sd_notify`).
 
-use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -29,13 +28,13 @@ pub(crate) fn notify_ready() {
 ///
 /// Guarantee: a member that only waits gets no more time, because the host's boot and a package
 /// manager wait with it. The unit starts it again.
-pub(crate) async fn extend_start_timeout() -> Infallible {
+pub(crate) async fn extend_start_timeout() -> ! {
     // If this fails, the timeout of the unit applies.
     while_busy(transferred_bytes, || drop(send(b"EXTEND_TIMEOUT_USEC=60000000"))).await
 }
 
 /// Calls `extend` after each interval in which a count of bytes has risen enough.
-async fn while_busy(mut count: impl FnMut() -> u64, mut extend: impl FnMut()) -> Infallible {
+async fn while_busy(mut count: impl FnMut() -> u64, mut extend: impl FnMut()) -> ! {
     let mut before = count();
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;

@@ -1,6 +1,5 @@
 //! The TCP gateway (`gateway`): accepts connections and forwards them to endpoints.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -78,7 +77,7 @@ impl TcpProxy {
     }
 
     /// Accepts connections and probes failed endpoints. Never returns.
-    pub async fn run(self: Arc<Self>, listener: TcpListener) -> Infallible {
+    pub async fn run(self: Arc<Self>, listener: TcpListener) -> ! {
         let addresses = self.endpoints.iter().map(|remote| remote.endpoint.address());
         tracing::info!(
             endpoints = ?pintle_logging::list(addresses),
@@ -101,7 +100,7 @@ impl TcpProxy {
         }
     }
 
-    async fn probe_failed_endpoints(self: &Arc<Self>) -> Infallible {
+    async fn probe_failed_endpoints(self: &Arc<Self>) -> ! {
         let start = tokio::time::Instant::now() + self.retry_interval;
         let mut retries = interval_at(start, self.retry_interval);
         loop {

@@ -148,7 +148,7 @@ impl KeysRequest {
 
 /// As in etcd, the log has the bytes of the key, also if they are not UTF-8.
 fn replicated(request: Request, key: &[u8]) -> Operation {
-    let key = key.strip_suffix(b"/").unwrap_or(key);
+    let key = key.trim_suffix(b"/");
     let path = Some(Bytes::from([KEYS_DIRECTORY.as_bytes(), key].concat()));
     Operation::Replicated(Box::new(Request { path, ..request }))
 }

@@ -43,7 +43,7 @@ pub fn is_segment(name: &str) -> bool {
 /// Returns whether a file name is that of a segment, of a future one, or of the copy from a repair.
 pub fn is_log_file(name: &str) -> bool {
     [UNFINISHED_FIRST_SEGMENT, PREALLOCATED_NAME, ON_DEMAND_NAME].contains(&name)
-        || is_segment(name.strip_suffix(".broken").unwrap_or(name))
+        || is_segment(name.trim_suffix(".broken"))
 }
 
 pub(crate) fn parse_hex(digits: &str) -> Option<u64> {

@@ -2,7 +2,6 @@
 //! the transport polls that body.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -120,13 +119,13 @@ struct ActiveCall {
 
 impl Body for JsonStream {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
     /// Returns the next line, including its line feed.
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         let Some(message) = ready!(self.poll_message(cx)) else { return Poll::Ready(None) };
         let line = message.and_then(|message| reply::result_line(self.schema, &message));
         let line = line.unwrap_or_else(|status| reply::error_line(&status));

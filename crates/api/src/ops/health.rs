@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
+use std::mem::DropGuard;
 
 use bytes::Bytes;
 use http::{Response, StatusCode, request};
 use pintle_node::Node;
 use pintle_proto::etcdserverpb::AlarmType;
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
-use scopeguard::ScopeGuard;
 
 use crate::http_response::{TEXT, text_response, typed_response};
 use crate::metrics::{register_counter, register_counters, register_metric};
@@ -73,7 +73,7 @@ pub(super) async fn health(
     let serializable = parameters(request, "serializable").any(|value| value == "true");
     let excluded: Vec<_> = parameters(request, "exclude").collect();
     // A prober that gives up has seen a failure, too.
-    let given_up = scopeguard::guard((), |()| {
+    let given_up = DropGuard::new((), |()| {
         metrics.failures.inc();
         log_given_up(request, "read");
     });
@@ -86,7 +86,7 @@ pub(super) async fn health(
             read = read(node, serializable) => read.err().map(|text| format!("RANGE ERROR:{text}")),
         },
     };
-    ScopeGuard::into_inner(given_up);
+    DropGuard::dismiss(given_up);
     match reason {
         None => {
             metrics.successes.inc();
@@ -235,7 +235,7 @@ impl Probe {
                 excluded.remove(at);
                 continue;
             }
-            let given_up = scopeguard::guard((), |()| {
+            let given_up = DropGuard::new((), |()| {
                 metrics.count(self.kind, check.name(), false);
                 log_given_up(request, check.name());
             });
@@ -245,7 +245,7 @@ impl Probe {
                 outcome = check.run(node) => outcome,
                 () = node.status().disk_stall(), if checks_disk => Err(DISK_STALLED.into()),
             };
-            ScopeGuard::into_inner(given_up);
+            DropGuard::dismiss(given_up);
             metrics.count(self.kind, check.name(), outcome.is_ok());
             failed |= outcome.is_err();
             // Writing to a String cannot fail.

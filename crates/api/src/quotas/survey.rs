@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,7 +73,7 @@ impl Quotas {
     }
 
     /// Keeps the metrics current, and warns of full prefixes.
-    pub(super) async fn report(&self) -> Infallible {
+    pub(super) async fn report(&self) -> ! {
         let mut report = Report::new(self.node.metrics_registry());
         loop {
             let begun = Instant::now();

@@ -33,7 +33,7 @@ pub(super) async fn answer(node: &Node, client: &Client, request: Request) -> Re
     let path = pintle_urltext::unescape_valid(request.parts.uri.path());
     let path = String::from_utf8_lossy(&path).into_owned();
     let name = path.strip_prefix("/v2/members").unwrap_or_default();
-    let name = name.strip_prefix('/').unwrap_or(name);
+    let name = name.trim_prefix('/');
     let mut response = match method {
         Method::GET => read(node, name),
         Method::POST => add(node, request).await.unwrap_or_else(|refused| refused),

@@ -1,6 +1,5 @@
 //! The response to a watch.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll};
@@ -56,12 +55,12 @@ impl WatchBody {
 
 impl Body for WatchBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         if self.unsent.is_empty() {
             self.unsent = match self.watcher.poll_next(cx) {
                 Poll::Ready(Some(event)) => self.lines.line(&event),

@@ -41,7 +41,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Finding> {
             let before = &bytes[..error.valid_up_to()];
             let start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
             let line = bytes[start..].split(|byte| *byte == b'\n').next().unwrap_or_default();
-            let line = quoted(OsStr::from_bytes(line.strip_suffix(b"\r").unwrap_or(line)));
+            let line = quoted(OsStr::from_bytes(line.trim_suffix(b"\r")));
             let lines = before.iter().filter(|byte| **byte == b'\n').count();
             decode_error(lines, &format!("{NOT_UTF8}: {line}"))
         })?,

@@ -603,6 +603,23 @@ fn reads_json_and_empty_files() {
 }
 
 #[test]
+fn words_that_look_like_numbers_have_the_types_of_go() {
+    assert_eq!(from_file("max-wals: 09").uint("max-wals"), 9);
+    for (yaml, name) in [
+        ("'09'", "09"),
+        ("!!str 09", "09"),
+        ("!str 5", "5"),
+        ("0xFFFFFFFFFFFFFFFFF", "0xFFFFFFFFFFFFFFFFF"),
+    ] {
+        assert_eq!(from_file(&format!("name: {yaml}")).text("name"), name);
+    }
+    for number in ["09", "18446744073709551616", "-9223372036854775809"] {
+        let problem = config_file::parse(&format!("name: {number}")).problems.swap_remove(0);
+        assert!(problem.text.contains("cannot unmarshal number"), "{}", problem.text);
+    }
+}
+
+#[test]
 fn refuses_values_of_the_wrong_type_with_etcds_texts() {
     let head = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal";
     let error = |text: &str| config_file::parse(text).problems.swap_remove(0).text;

@@ -60,9 +60,20 @@ impl YamlDocument {
 
     /// Converts a node to JSON and records the locations of its keys.
     fn convert(&mut self, node: YamlNode, text: &str, path: &str) -> Result<Json, Finding> {
+        let before = text.get(..node.span.start).unwrap_or_default().trim_end_matches(' ');
+        let has_string_tag = before.ends_with("!str") || before.ends_with('!');
         let raw = text.get(node.span).unwrap_or_default();
         match node.value {
+            YamlValue::Scalar(Json::Bool(_) | Json::Number(_)) | YamlValue::Float(_)
+                if has_string_tag =>
+            {
+                Ok(raw.into())
+            }
             YamlValue::Scalar(Json::Bool(_)) if !has_yaml_letter_case(raw) => Ok(raw.into()),
+            YamlValue::Scalar(Json::String(_)) if is_decimal(raw) && !has_string_tag => {
+                inexact_integer_json(raw, node.line)
+            }
+            YamlValue::LargeInteger => inexact_integer_json(raw, node.line),
             YamlValue::Scalar(scalar) => Ok(scalar),
             YamlValue::Float(float) => float_json(float, raw, node.line),
             YamlValue::List(items) => {
@@ -108,6 +119,17 @@ fn has_yaml_letter_case(word: &str) -> bool {
     word == word.to_ascii_uppercase() || rest == rest.to_ascii_lowercase()
 }
 
+fn is_decimal(word: &str) -> bool {
+    let digits = word.trim_prefix(['+', '-']);
+    !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Converts an integer that needs more than 64 bits, or that looks octal but is not, such as `08`.
+/// Go reads it as a floating-point number if it can.
+fn inexact_integer_json(raw: &str, line: u64) -> Result<Json, Finding> {
+    raw.parse().map_or_else(|_| Ok(raw.into()), |float| float_json(float, raw, line))
+}
+
 /// Converts a floating-point number. One that is out of range is a string, as in Go: `8e512345` may
 /// be part of a hash.
 fn float_json(float: f64, raw: &str, line: u64) -> Result<Json, Finding> {
@@ -137,6 +159,7 @@ struct YamlNode {
 enum YamlValue {
     Scalar(Json),
     Float(f64),
+    LargeInteger,
     List(Vec<YamlNode>),
     Map(Vec<(Spanned<String>, YamlNode)>),
 }
@@ -182,6 +205,14 @@ impl<'de> Visitor<'de> for YamlVisitor {
 
     fn visit_u64<E>(self, value: u64) -> Result<YamlValue, E> {
         Ok(YamlValue::Scalar(value.into()))
+    }
+
+    fn visit_i128<E>(self, _: i128) -> Result<YamlValue, E> {
+        Ok(YamlValue::LargeInteger)
+    }
+
+    fn visit_u128<E>(self, _: u128) -> Result<YamlValue, E> {
+        Ok(YamlValue::LargeInteger)
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<YamlValue, E> {

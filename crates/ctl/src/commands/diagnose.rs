@@ -80,7 +80,7 @@ pub(super) fn not_examined(error: pintle_diagnose::Error) -> Error {
 /// Returns the directories of the flags.
 pub(super) fn data_dirs(context: &Context) -> (&Path, Option<&Path>) {
     let (data_dir, wal_dir) = (context.flags().path("data-dir"), context.flags().path("wal-dir"));
-    (Path::new(data_dir), Some(Path::new(wal_dir)).filter(|_| !wal_dir.is_empty()))
+    (Path::new(data_dir), (!wal_dir.is_empty()).then_some(Path::new(wal_dir)))
 }
 
 /// Prints the findings, and fails if one of them is an error.

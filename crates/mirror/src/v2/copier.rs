@@ -6,7 +6,6 @@
 mod finish;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -191,7 +190,7 @@ impl Copier {
     }
 
     /// Copies all files that differ, and then each change. Ends only with an error.
-    pub(super) async fn follow(&mut self) -> Result<Infallible, Failure> {
+    pub(super) async fn follow(&mut self) -> Result<!, Failure> {
         let mut has_gap = false;
         loop {
             let processes = self.source.processes.read().await;
@@ -285,7 +284,7 @@ impl Copier {
         }
     }
 
-    async fn apply_changes(&mut self, mut changes: Changes) -> Result<Infallible, Failure> {
+    async fn apply_changes(&mut self, mut changes: Changes) -> Result<!, Failure> {
         loop {
             match timeout(IDLE_INTERVAL, changes.next(MAX_WRITES)).await {
                 Ok(batch) => self.apply_batch(batch?).await?,

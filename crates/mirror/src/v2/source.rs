@@ -389,7 +389,7 @@ impl SourceTree {
         unread: &mut Vec<UnreadDirectory>,
         directory: &str,
     ) -> Result<(), Failure> {
-        let relative = |key: &str| key.strip_prefix(directory).unwrap_or(key).to_owned();
+        let relative = |key: &str| key.trim_prefix(directory).to_owned();
         let mut directories = vec![(node, read.ttl)];
         while let Some((node, ttl)) = directories.pop() {
             let ttl = earlier(ttl, self.add_directory(&node));

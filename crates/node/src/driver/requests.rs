@@ -2,13 +2,13 @@
 //!
 //! A caller that gives up drops its future, so nothing after an `await` runs. Guards count those.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use pintle_proto::etcdserverpb::InternalRaftRequest;
 use pintle_state::Reply;
-use scopeguard::ScopeGuard;
 use tokio::sync::oneshot;
 
 use super::Driver;
@@ -38,9 +38,9 @@ impl Driver {
         let count_refused =
             |_: &Error| self.context.metrics.observe_request(kind, false, Duration::ZERO);
         let answer = self.enqueue(request).inspect_err(count_refused)?;
-        let given_up = scopeguard::guard((), |()| self.record_failed(kind, begun, None));
+        let given_up = DropGuard::new((), |()| self.record_failed(kind, begun, None));
         let outcome = self.wait_until_applied(answer, begun).await;
-        ScopeGuard::into_inner(given_up);
+        DropGuard::dismiss(given_up);
         let AppliedRequest { reply, revision, timings } =
             outcome.inspect_err(|error| self.record_failed(kind, begun, Some(error)))?;
         let took = self.context.now().saturating_sub(begun);
@@ -128,7 +128,7 @@ impl Driver {
             return Err(Error::TooManyRequests);
         }
         // A caller that gives up at once says nothing about the cluster.
-        let unanswered = scopeguard::guard(context.now(), |begun| {
+        let unanswered = DropGuard::new(context.now(), |begun| {
             if context.now().saturating_sub(begun) >= FAILED_READ_TIME {
                 context.metrics.read_index_failed.inc();
             }
@@ -141,7 +141,7 @@ impl Driver {
             self.log_read_timeout();
             return Err(Error::Timeout);
         };
-        ScopeGuard::into_inner(unanswered);
+        DropGuard::dismiss(unanswered);
         answer.unwrap_or(Err(Error::Stopped))
     }
 

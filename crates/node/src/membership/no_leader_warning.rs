@@ -1,7 +1,5 @@
 //! The warning that the cluster has no leader, with the members that are unreachable.
 
-use std::convert::Infallible;
-
 use pintle_state::Member;
 
 use super::Membership;
@@ -69,7 +67,7 @@ impl VoterConnectivity {
 impl Membership<'_> {
     /// Warns when there was no leader for about three election timeouts, once per loss.
     /// Never returns.
-    pub(crate) async fn warn_without_leader(self) -> Infallible {
+    pub(crate) async fn warn_without_leader(self) -> ! {
         loop {
             Status::new(self.driver).leaderless().await;
             let members = self.driver.views().members.list();

@@ -68,7 +68,7 @@ fn decode(header: &[u8], bytes: &[u8]) -> Option<RemainingTimes> {
     if crc32c::crc32c(content) != u32::from_be_bytes(*checksum) {
         return None;
     }
-    let records = content.strip_prefix(header)?.chunks_exact(16);
+    let records = content.strip_prefix(header)?.as_chunks::<16>().0.iter().map(|it| &it[..]);
     Some(
         records.map(|mut it| (LeaseId(it.get_i64()), Duration::from_nanos(it.get_u64()))).collect(),
     )

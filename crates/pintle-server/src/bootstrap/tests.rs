@@ -32,9 +32,8 @@ impl FakeDns {
 
 impl DnsLookup for FakeDns {
     async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let again = self
-            .fails
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let again =
+            self.fails.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         if again.is_ok() {
             return Err(io::Error::other("server misbehaving"));
         }

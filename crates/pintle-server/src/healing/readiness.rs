@@ -7,7 +7,6 @@
 //! such a URL is right. It also misses a URL that leads only to this member under another name,
 //! because that looks like a load balancer.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use pintle_config::{ClusterState, MemberConfig};
@@ -56,14 +55,9 @@ impl HealingMetrics {
 
 impl Healer {
     /// Keeps `pintle_member_rejoin_ready` current.
-    pub(crate) async fn watch(
-        &mut self,
-        config: &MemberConfig,
-        dialer: &Dialer,
-        node: &Node,
-    ) -> Infallible {
+    pub(crate) async fn watch(&mut self, config: &MemberConfig, dialer: &Dialer, node: &Node) -> ! {
         if !config.healing.rejoin.is_automatic {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let (mut ready, mut last_seen) = (Ok(()), None);
         let (mut next_check, mut pause) = (Instant::now(), LONG_PAUSE);

@@ -5,7 +5,6 @@
 //! least one member fails this probe until there is a cluster.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
@@ -174,7 +173,7 @@ async fn serve_connection(
                     state.status.as_ref().is_some_and(|it| it.process_id != asker);
             });
         }
-        std::future::ready(Ok::<_, Infallible>(respond(&request, kind, &state.borrow())))
+        std::future::ready(Ok::<_, !>(respond(&request, kind, &state.borrow())))
     });
     let mut builder = http1::Builder::new();
     // After an error, the client asks again.

@@ -77,7 +77,7 @@ fn split_number(text: &[u8]) -> Option<NumberParts<'_>> {
         None if rest.is_empty() => "",
         None => return None,
     };
-    let unsigned = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
+    let unsigned = exponent.trim_prefix(['+', '-']);
     let is_exponent = !unsigned.is_empty() && unsigned.bytes().all(|byte| byte.is_ascii_digit());
     (rest.is_empty() || is_exponent).then_some(NumberParts {
         negative,

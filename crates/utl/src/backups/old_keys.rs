@@ -54,7 +54,7 @@ impl Backup {
             (_, "") => (Point::Revision(revision), None),
             _ => {
                 let (time, meaning) =
-                    parse_time(time, &jiff::Zoned::now()).map_err(Error::BadBackup)?;
+                    parse_time(time, &jiff::ZonedDateTime::now()).map_err(Error::BadBackup)?;
                 (Point::Time(time), Some(meaning))
             }
         };

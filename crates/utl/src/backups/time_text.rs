@@ -2,7 +2,7 @@
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
+use jiff::{Span, SpanRelativeTo, Timestamp, ZonedDateTime};
 use pintle_backup::UnixMillis;
 
 const FORMS: &str = "write it like \"2026-12-18 03:00\", \"2026-12-18 03:00 UTC\", \
@@ -10,7 +10,7 @@ const FORMS: &str = "write it like \"2026-12-18 03:00\", \"2026-12-18 03:00 UTC\
 
 /// Returns the time that a text means, and a text that says how it was understood. Times without a
 /// zone are in that of `now`.
-pub(crate) fn parse_time(text: &str, now: &Zoned) -> Result<(UnixMillis, String), String> {
+pub(crate) fn parse_time(text: &str, now: &ZonedDateTime) -> Result<(UnixMillis, String), String> {
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let time =
         parse(&words, now).map_err(|problem| format!("bad --to-time {text:?}: {problem}"))?;
@@ -20,7 +20,7 @@ pub(crate) fn parse_time(text: &str, now: &Zoned) -> Result<(UnixMillis, String)
     Ok((millis, format!("{text:?} is {local}, which is {millis}")))
 }
 
-fn parse(text: &str, now: &Zoned) -> Result<Zoned, String> {
+fn parse(text: &str, now: &ZonedDateTime) -> Result<ZonedDateTime, String> {
     if let Some(span) = text.strip_suffix("ago") {
         let span: Span = span.trim().parse().map_err(|_| FORMS)?;
         let before = span.to_duration(SpanRelativeTo::days_are_24_hours());
@@ -30,7 +30,7 @@ fn parse(text: &str, now: &Zoned) -> Result<Zoned, String> {
     let joined =
         if last.starts_with(['+', '-', 'Z']) { format!("{front}{last}") } else { text.into() };
     if let Ok(time) = joined.parse::<Timestamp>() {
-        return Ok(time.to_zoned(now.time_zone().clone()));
+        return Ok(time.to_zoned_datetime(now.time_zone().clone()));
     }
     let (civil, zone) = match last {
         "UTC" | "utc" | "GMT" => (front, TimeZone::UTC),
@@ -41,7 +41,7 @@ fn parse(text: &str, now: &Zoned) -> Result<Zoned, String> {
         _ => (text, now.time_zone().clone()),
     };
     let civil: DateTime = civil.parse().map_err(|_| FORMS)?;
-    zone.to_ambiguous_zoned(civil).unambiguous().map_err(|_| {
+    zone.to_ambiguous_zoned_datetime(civil).unambiguous().map_err(|_| {
         "the clocks were changed then, so it is no single moment: add an offset, such as +01:00"
             .into()
     })
@@ -53,7 +53,7 @@ mod tests {
 
     fn parse_in_winter(text: &str) -> Result<String, String> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        let now = "2026-12-18T12:00:00Z".parse::<Timestamp>().unwrap().to_zoned(zone);
+        let now = "2026-12-18T12:00:00Z".parse::<Timestamp>().unwrap().to_zoned_datetime(zone);
         parse_time(text, &now).map(|(time, _)| time.to_string())
     }
 

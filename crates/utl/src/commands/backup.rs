@@ -1,7 +1,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use pintle_backup::{Ownership, Point, Retention, Routes};
 use pintle_cli::{Flag, FlagKind, Flags, flag};
 use pintle_print::backup::Report;
@@ -202,7 +202,7 @@ fn point(flags: &Flags) -> Result<(Point, Vec<Finding>), Failure> {
         (false, false) => Ok((Point::Newest, Vec::new())),
         (true, false) => Ok((Point::Revision(flags.uint("to-revision") as i64), Vec::new())),
         (false, true) => {
-            let parsed = backups::parse_time(flags.text("to-time"), &Zoned::now());
+            let parsed = backups::parse_time(flags.text("to-time"), &ZonedDateTime::now());
             let (time, meaning) = parsed.map_err(Failure::bad_arguments)?;
             Ok((Point::Time(time), vec![Finding::info(meaning)]))
         }

@@ -35,8 +35,8 @@ pub(super) fn with_commas(number: u64) -> String {
 /// Returns the cells of a line of a Markdown table.
 pub(super) fn cells(line: &str) -> Vec<String> {
     let line = line.trim_end();
-    let line = line.strip_prefix('|').unwrap_or(line);
-    let line = line.strip_suffix('|').unwrap_or(line);
+    let line = line.trim_prefix('|');
+    let line = line.trim_suffix('|');
     line.split('|').map(|cell| cell.trim().to_owned()).collect()
 }
 

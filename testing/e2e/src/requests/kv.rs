@@ -263,7 +263,7 @@ impl RequestGenerator {
             key: self.key(),
             range_end: if self.random.chance(1, 5) { self.range_end() } else { Bytes::new() },
             // A compare without a target value is like one with zero.
-            target_union: Some(union).filter(|_| !self.random.chance(1, 20)),
+            target_union: (!self.random.chance(1, 20)).then_some(union),
         }
     }
 }

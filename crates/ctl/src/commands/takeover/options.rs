@@ -76,7 +76,7 @@ fn is_server(program: &str) -> bool {
 }
 
 fn split_at_zeros(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
-    bytes.strip_suffix(&[0]).unwrap_or(bytes).split(|byte| *byte == 0)
+    bytes.trim_suffix(&[0]).split(|byte| *byte == 0)
 }
 
 fn check_file(path: &Path) -> io::Result<Vec<Finding>> {
@@ -247,7 +247,7 @@ fn flags_of(command: &str) -> Vec<String> {
 
 /// Parses a line of an environment file, such as `ETCD_NAME="m0"`, with or without `export`.
 fn variable(line: &str) -> Option<(String, String)> {
-    let line = line.strip_prefix("export ").unwrap_or(line);
+    let line = line.trim_prefix("export ");
     let (name, value) = line.split_once('=').filter(|(name, _)| name.starts_with("ETCD_"))?;
     let value = value.trim();
     let quoted = ['"', '\'']
@@ -258,7 +258,7 @@ fn variable(line: &str) -> Option<(String, String)> {
 
 /// Returns whether a word is a flag. A config file has none.
 fn is_flag(word: &str) -> bool {
-    let name = word.strip_prefix('-').map(|rest| rest.strip_prefix('-').unwrap_or(rest));
+    let name = word.strip_prefix('-').map(|rest| rest.trim_prefix('-'));
     name.is_some_and(|name| name.starts_with(|c: char| c.is_ascii_alphabetic()))
 }
 

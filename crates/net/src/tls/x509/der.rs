@@ -218,7 +218,7 @@ pub(super) fn oid_text(oid: &[u8]) -> String {
 
 /// Decodes UCS-2, which may end with a zero.
 fn bmp_string(bytes: &[u8]) -> Option<String> {
-    let (units, []) = bytes.strip_suffix(&[0, 0]).unwrap_or(bytes).as_chunks::<2>() else {
+    let (units, []) = bytes.trim_suffix(&[0, 0]).as_chunks::<2>() else {
         return None;
     };
     let decode = |unit: &[u8; 2]| match u16::from_be_bytes(*unit) {

@@ -143,7 +143,7 @@ impl Subtrees {
 /// Parses `corp.test`, `.corp.test` for its subdomains only, or the empty text for all domains.
 fn domain_constraint(base: &[u8]) -> Option<String> {
     let text = ascii(base)?;
-    let is_valid = text != "." && is_domain(text.strip_prefix('.').unwrap_or(text));
+    let is_valid = text != "." && is_domain(text.trim_prefix('.'));
     is_valid.then(|| text.to_ascii_lowercase())
 }
 

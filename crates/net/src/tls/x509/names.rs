@@ -79,7 +79,7 @@ pub(in crate::tls) fn is_valid_for_host(
 /// Compares without regard to case. If both are well-formed, the host may end with a dot, and `*.`
 /// at the start of the pattern stands for one label.
 fn matches_host(pattern: &str, host: &str) -> bool {
-    let relative = host.strip_suffix('.').unwrap_or(host);
+    let relative = host.trim_suffix('.');
     let parent = pattern.strip_prefix("*.");
     if !is_host_name(relative) || !is_host_name(parent.unwrap_or(pattern)) {
         return !relative.is_empty() && pattern.eq_ignore_ascii_case(host);

@@ -100,7 +100,7 @@ fn a_follower_campaigns_after_each_election_timeout() {
         assert_eq!(status.soft_state.role, StateRole::Candidate);
         assert_eq!((status.hard_state.term, status.hard_state.vote), (Term(term), Some(id(1))));
         member.stabilize();
-        let asked: Vec<_> = member.outbox.drain(..).collect();
+        let asked = std::mem::take(&mut member.outbox);
         assert_eq!(asked.iter().map(|m| m.to).collect::<Vec<_>>(), [id(2), id(3)]);
         for message in asked {
             assert_eq!(message.term, Term(term));
@@ -248,7 +248,7 @@ fn a_leader_sends_heartbeats_at_their_interval() {
     for tick in 1..=9 {
         member.node.tick();
         member.stabilize();
-        let sent: Vec<_> = member.outbox.drain(..).collect();
+        let sent = std::mem::take(&mut member.outbox);
         assert_eq!(sent.len(), if tick % 3 == 0 { 2 } else { 0 }, "tick {tick}");
         assert!(sent.iter().all(|m| matches!(m.body, Body::Heartbeat { .. })));
     }
