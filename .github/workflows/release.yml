@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
     permissions:
       contents: read
     steps:
@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.8"
+          go-version: "1.27.5"
           cache: false
       - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with:
@@ -38,9 +38,11 @@ jobs:
       - name: Install the tools
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-gnu aarch64-unknown-linux-musl
           apt-get -qq update
-          apt-get -qq install -y python3-venv
-          .ci/install zig rust-src nfpm busybox-amd64 busybox-arm64 conda-tools
+          micromamba create -y -q -p /opt/python -c conda-forge python=3.15
+          export PATH=/opt/python/bin:$PATH
+          .ci/install zig nfpm busybox-amd64 busybox-arm64 conda-tools
       - run: cargo xtask dist release
       - uses: actions/upload-artifact@v6
         with:
@@ -55,7 +57,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
     permissions:
       contents: write # the release
       packages: write # the images and the chart

@@ -1,11 +1,9 @@
 //! The compiler, the linker and the flags of a release.
 //!
 //! A program depends on the commit and on the versions of Rust and zig. It does not depend on the
-//! time, on the targets that rustup has, or on the places of the checkout, the crates and the
+//! time, on the components that rustup has, or on the places of the checkout, the crates and the
 //! tools.
 
-use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -15,13 +13,11 @@ use serde_json::Value;
 use crate::command::{cargo, output_of, run_command};
 
 /// The compiler of a release. `.github/workflows/release.yml` names it too.
-pub(super) const RUST_VERSION: &str = "1.95.0";
+pub(super) const RUST_VERSION: &str = "1.100.1";
 /// The oldest version of glibc that Rust supports, which RHEL 7 has.
 const GLIBC: &str = "2.17";
 /// The Python environment with zig and `cargo-zigbuild`, from `.ci/install zig`.
 const ZIG_ENVIRONMENT: &str = "target/tools/zig";
-/// The parent of the sources of Rust's library, from `.ci/install rust-src`.
-const RUST_SOURCES: &str = "target/tools/rust-src";
 
 pub(super) fn has_zig(root: &Path) -> bool {
     root.join(ZIG_ENVIRONMENT).exists()
@@ -34,10 +30,9 @@ pub(super) fn zig_directory(root: &Path) -> anyhow::Result<PathBuf> {
     Ok(output_of(python.args(["-c", script]))?.trim().into())
 }
 
-/// Returns the version of the compiler that is in use, for example `1.95.0`.
+/// Returns the version of the compiler that is in use, for example `1.100.1`.
 pub(super) fn rust_version() -> anyhow::Result<String> {
-    let line = output_of(Command::new("rustc").arg("--version"))?;
-    Ok(line.split(' ').nth(1).context("rustc has printed no version")?.to_owned())
+    rustc_fact("release")
 }
 
 /// Returns the time of the sources in seconds since 1970: `SOURCE_DATE_EPOCH`, or the time of the
@@ -60,24 +55,34 @@ pub(super) fn cargo_home() -> anyhow::Result<PathBuf> {
     named.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("set CARGO_HOME")
 }
 
-/// Returns the command that builds pintle for a target, with Rust's library from its sources.
+/// Returns the command that builds pintle for a target.
 pub(super) fn build_command(
     root: &Path,
     cargo_home: &Path,
     target: &str,
 ) -> anyhow::Result<Command> {
+    let mut print = Command::new("rustc");
+    let library = output_of(print.args(["--print=target-libdir", "--target", target]))?;
+    let has_library = Path::new(library.trim()).exists();
+    ensure!(has_library, "Rust lacks the target: run `rustup target add {target}`");
+
     let metadata = output_of(&mut cargo(root, "metadata --format-version=1 --no-deps"))?;
     let metadata: Value = serde_json::from_str(&metadata)?;
     let target_directory =
         metadata["target_directory"].as_str().context("cargo names no target")?;
-    let sysroot = Path::new(target_directory).join("sysroot");
-    create_sysroot(root, &sysroot)?;
+    // If rustup has the sources of Rust's library, the compiler uses their path instead of this one.
+    let library_path = format!("/rustc/{}", rustc_fact("commit-hash")?);
+    let library_sources = rustc_print("sysroot")?.join("lib/rustlib/src/rust");
 
-    let mut replacements =
-        [(root, "/pintle"), (target_directory.as_ref(), "/pintle/target"), (cargo_home, "/cargo")];
+    let mut replacements = [
+        (root, "/pintle"),
+        (target_directory.as_ref(), "/pintle/target"),
+        (cargo_home, "/cargo"),
+        (&library_sources, &library_path),
+    ];
     // The last match counts, so a directory comes before those inside of it.
     replacements.sort_by_key(|(path, _)| path.as_os_str().len());
-    let mut rust_flags = format!("--sysroot={}", sysroot.display());
+    let mut rust_flags = String::new();
     let mut c_flags = "-g0".to_owned();
     for (path, replacement) in replacements {
         let path = path.display().to_string();
@@ -90,10 +95,6 @@ pub(super) fn build_command(
     let mut build = Command::new(tools.join("cargo-zigbuild"));
     build.current_dir(root).env("CARGO_ZIGBUILD_PYTHON_PATH", tools.join("python"));
     build.args(["zigbuild", "--release", "--locked", "--package=pintle"]);
-    build.env("RUSTC_BOOTSTRAP", "1").arg("-Zbuild-std=std,panic_abort");
-    // The library has build scripts, so these need the same sysroot.
-    build.args(["-Zhost-config", "-Ztarget-applies-to-host"]);
-    build.env("CARGO_HOST_RUSTFLAGS", &rust_flags);
     if target.ends_with("musl") {
         build.args(["--target", target]);
         // The start files of musl are a part of rustup's library. zig has its own.
@@ -105,7 +106,7 @@ pub(super) fn build_command(
     } else {
         build.args(["--target", &format!("{target}.{GLIBC}")]);
     }
-    build.env("CARGO_ENCODED_RUSTFLAGS", rust_flags.replace(' ', "\x1f"));
+    build.env("CARGO_ENCODED_RUSTFLAGS", rust_flags.trim_start().replace(' ', "\x1f"));
     build.env("CFLAGS", c_flags).env("CARGO_HOME", cargo_home);
     // Told to strip debug information, zig would also strip the names that backtraces show.
     build.env("CARGO_PROFILE_RELEASE_STRIP", "none");
@@ -113,38 +114,20 @@ pub(super) fn build_command(
     Ok(build)
 }
 
-/// Creates a sysroot of two links: to the compiler's library for this machine, and to our sources
-/// of the library. Cargo puts a hash of the path of the sources into the names of all symbols, and
-/// only for sources inside the sysroot is that path relative.
-fn create_sysroot(root: &Path, sysroot: &Path) -> anyhow::Result<()> {
-    let sources = root.join(RUST_SOURCES).canonicalize();
-    let sources = sources.context("Rust's library is missing: run `.ci/install rust-src`")?;
-    let libraries = sysroot.join("lib/rustlib");
-    fs::create_dir_all(libraries.join("src"))?;
-    let host = host_directory()?;
-    let host_link = libraries.join(rustc_print("host-tuple")?);
-    for (original, link) in [(host, host_link), (sources, libraries.join("src/rust"))] {
-        if fs::read_link(&link).is_ok_and(|old| old == original) {
-            continue;
-        }
-        if link.is_symlink() {
-            fs::remove_file(&link)?;
-        }
-        symlink(original, &link).with_context(|| format!("creating {}", link.display()))?;
-    }
-    Ok(())
-}
-
 /// Removes the debug information of zig's libraries, which has their paths. The symbols stay.
 pub(super) fn strip_debug_information(program: &Path) -> anyhow::Result<()> {
-    let mut objcopy = Command::new(host_directory()?.join("bin/rust-objcopy"));
-    objcopy.env("LD_LIBRARY_PATH", rustc_print("sysroot")?.join("lib"));
+    let libraries = rustc_print("sysroot")?.join("lib");
+    let tools = libraries.join("rustlib").join(rustc_fact("host")?).join("bin");
+    let mut objcopy = Command::new(tools.join("rust-objcopy"));
+    objcopy.env("LD_LIBRARY_PATH", libraries);
     run_command(objcopy.arg("--strip-debug").arg(program))
 }
 
-/// Returns the compiler's directory with the library and the tools for this machine.
-fn host_directory() -> anyhow::Result<PathBuf> {
-    Ok(rustc_print("sysroot")?.join("lib/rustlib").join(rustc_print("host-tuple")?))
+/// Returns the value of a line of `rustc --version --verbose`.
+fn rustc_fact(name: &str) -> anyhow::Result<String> {
+    let lines = output_of(Command::new("rustc").args(["--version", "--verbose"]))?;
+    let value = lines.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    Ok(value.with_context(|| format!("rustc has printed no {name}"))?.to_owned())
 }
 
 fn rustc_print(name: &str) -> anyhow::Result<PathBuf> {

@@ -35,14 +35,13 @@ fn function_with_a_name() {
 fn main() { function_with_a_name() }' >src/main.rs
 cp "$0/Cargo.lock" .
 cargo metadata --offline --format-version=1 >/dev/null
-cp -RL "$0/target/tools/rust-src" target/tools
 git init -q
 GIT_COMMITTER_DATE='1700000000 +0000' git -c user.name=test -c user.email=test@localhost \
     commit -q --no-gpg-sign --allow-empty -m commit
 "#;
 
 #[test]
-#[ignore = "long run: builds Rust's library 3 times, after `.ci/install zig rust-src`"]
+#[ignore = "long run: builds 3 programs, after `.ci/install zig` and `rustup target add` for musl"]
 fn a_program_is_the_same_in_two_places_and_its_backtrace_has_names() {
     let builds = [("place", "gnu"), ("another-place", "gnu"), ("static", "musl")];
     let builds =
