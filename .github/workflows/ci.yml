@@ -14,17 +14,17 @@ jobs:
     timeout-minutes: 90
     # The tests need Debian's etcd 3.4, and root with namespaces and mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -38,6 +38,12 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-          apt-get -qq update
-          apt-get -qq install -y python3-venv default-jdk-headless maven
+          micromamba create -y -q -p /opt/tools -c conda-forge python=3.15 openjdk=25 maven
+          echo /opt/tools/bin >>"$GITHUB_PATH"
+          # Debian 12 has GCC 12, which does not know C23. The headers and libraries stay Debian's.
+          micromamba create -y -q -p /opt/gcc -c conda-forge gcc=16 gxx=16
+          for name in cc gcc c++ g++; do
+            printf '#!/bin/sh\nexec /opt/gcc/bin/%s --sysroot=/ "$@"\n' "$name" >"/usr/local/bin/$name"
+            chmod 755 "/usr/local/bin/$name"
+          done
       - run: .ci/run

@@ -28,7 +28,7 @@ use crate::time;
 pub(crate) fn build_launcher(dir: &Path) -> anyhow::Result<PathBuf> {
     let launcher = dir.join("hold_syncs");
     let mut cc = Command::new("cc");
-    cc.args(["-Wall", "-Wextra", "-x", "c", "-", "-o"]).arg(&launcher);
+    cc.args(["-std=c23", "-Wall", "-Wextra", "-x", "c", "-", "-o"]).arg(&launcher);
     let output = run(&mut cc, include_str!("sync_faults/hold_syncs.c"), dir)?;
     ensure!(output.code == 0, "compiling hold_syncs.c failed:\n{}", output.stderr);
     Ok(launcher)

@@ -4,10 +4,9 @@
 
 int sched_getaffinity(int pid, size_t size, unsigned char *set);
 
-int sched_getaffinity(int pid, size_t size, unsigned char *set) {
+int sched_getaffinity([[maybe_unused]] int pid, size_t size, unsigned char *set) {
     const char *text = getenv("GOMAXPROCS");
-    size_t cores = text ? strtoul(text, NULL, 10) : 1;
-    (void)pid;
+    size_t cores = text ? strtoul(text, nullptr, 10) : 1;
     memset(set, 0, size);
     for (size_t core = 0; core < cores && core / 8 < size; core++) {
         set[core / 8] |= (unsigned char)(1 << core % 8);

@@ -31,7 +31,10 @@ impl Host {
         let found = program.canonicalize().with_context(|| format!("find {}", program.display()));
         symlink(found?, host.dir.join("pintle"))?;
         fs::write(host.dir.join("cores.c"), include_str!("cores.c"))?;
-        host.run_program(Path::new("cc"), &["-shared", "-fPIC", "-o", "cores.so", "cores.c"])?;
+        host.run_program(
+            Path::new("cc"),
+            &["-std=c23", "-shared", "-fPIC", "-o", "cores.so", "cores.c"],
+        )?;
         let user = if rustix::process::geteuid().is_root() { "" } else { "--map-root-user" };
         let container = limit_mib.map_or_else(String::new, |mib| {
             format!(

@@ -4,6 +4,9 @@
   <groupId>e2e</groupId>
   <artifactId>etcd4j-client</artifactId>
   <version>1</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>org.mousio</groupId>
@@ -16,11 +19,11 @@
       <artifactId>jaxb-api</artifactId>
       <version>2.3.1</version>
     </dependency>
-    <!-- Without a logger, slf4j 1 prints a warning. -->
+    <!-- Without a logger, slf4j prints a warning. -->
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>
-      <version>1.7.25</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
   <build>
@@ -28,7 +31,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>2.8</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

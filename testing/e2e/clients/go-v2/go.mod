@@ -1,15 +1,15 @@
 // etcd's own client of the v2 API, run against pintle and etcd by the end-to-end tests.
 module goclientv2
 
-go 1.26.0
+go 1.27
 
-require go.etcd.io/etcd/client/v2 v2.305.36
+require go.etcd.io/etcd/client/v2 v2.305.37
 
 require (
 	github.com/coreos/go-semver v0.3.0 // indirect
 	github.com/json-iterator/go v1.1.11 // indirect
 	github.com/modern-go/concurrent v0.0.0-20180306012644-bacd9c7ef1dd // indirect
 	github.com/modern-go/reflect2 v1.0.1 // indirect
-	go.etcd.io/etcd/api/v3 v3.5.36 // indirect
-	go.etcd.io/etcd/client/pkg/v3 v3.5.36 // indirect
+	go.etcd.io/etcd/api/v3 v3.5.37 // indirect
+	go.etcd.io/etcd/client/pkg/v3 v3.5.37 // indirect
 )

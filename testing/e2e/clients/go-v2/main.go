@@ -160,8 +160,7 @@ func memberDown(ctx context.Context, connection client.Client, keys client.KeysA
 // show returns a function that prints a reply or the error of the cluster.
 func show(label string) func(*client.Response, error) {
 	return func(reply *client.Response, err error) {
-		var refused client.Error
-		if errors.As(err, &refused) {
+		if refused, ok := errors.AsType[client.Error](err); ok {
 			fmt.Printf("%s: error %d %s\n", label, refused.Code, refused.Message)
 			return
 		}

@@ -52,7 +52,7 @@ static void send_to_test(const uint64_t *numbers, size_t size) {
 
 // ENOENT means that a signal has interrupted the call. If it is restarted, it gets a new id.
 static void report_call(int listener) {
-    struct seccomp_notif call = {0};
+    struct seccomp_notif call = {};
     if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) < 0) {
         if (errno != ENOENT) err(1, "receiving a sync");
         return;
@@ -84,7 +84,7 @@ static int supervise(void *argument) {
 }
 
 int main(int argc, char **argv) {
-    static _Alignas(16) char stack[256 << 10];
+    static alignas(16) char stack[256 << 10];
     if (argc < 2) errx(2, "usage: hold_syncs PROGRAM [ARGUMENT]...");
     int listener = install_filter();
     // CLONE_PARENT makes the supervisor a child of the test, which can then wait for its end.

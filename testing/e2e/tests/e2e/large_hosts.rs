@@ -23,7 +23,10 @@ fn on_large_host(dir: &Path, limits: &str, program: &Path) -> Server {
     );
     // Another process writes it: a child of another test could inherit the open file from this one.
     for (command, input) in [
-        ("cc -shared -fPIC -xc - -o cores.so", include_str!("../../../bench/src/limits/cores.c")),
+        (
+            "cc -std=c23 -shared -fPIC -xc - -o cores.so",
+            include_str!("../../../bench/src/limits/cores.c"),
+        ),
         ("cat >run && chmod 755 run cores.so", &script),
     ] {
         let output =

@@ -76,8 +76,7 @@ func connect() (pool []*grpc.ClientConn) {
 
 // A member does not read the rest of a refused request over HTTP/1, and closes the connection.
 func isRefused(err error) bool {
-	var closed *net.OpError
-	if errors.As(err, &closed) {
+	if closed, ok := errors.AsType[*net.OpError](err); ok {
 		return closed.Op != "dial"
 	}
 	return errors.Is(err, io.EOF) ||
