@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock};
 use std::task::{self, Poll, Waker};
 
 use libfuzzer_sys::fuzz_target;
-use odd_server_name::{RestoringVerifier, restoring_provider};
+use odd_server_name::{Configs, RestoringVerifier, restoring_provider};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::hash::{Context, Hash, HashAlgorithm, Output};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider, aws_lc_rs};
@@ -47,11 +47,13 @@ const CLIENT_HELLO: u8 = 1;
 /// The start of an Ed25519 key in PKCS #8. Any 32 bytes may follow.
 const KEY_PREFIX: &[u8] = b"\x30\x2e\x02\x01\0\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-static USUAL: LazyLock<Arc<ServerConfig>> =
-    LazyLock::new(|| config(TlsInfo {}.provider(), Arc::new(RecordingVerifier)));
-static FOR_ODD_NAMES: LazyLock<Arc<ServerConfig>> = LazyLock::new(|| {
-    let verifier = RestoringVerifier(Arc::new(RecordingVerifier));
-    config(restoring_provider(&TlsInfo {}), Arc::new(verifier))
+static CONFIGS: LazyLock<Configs> = LazyLock::new(|| {
+    let (provider, verifier) = (TlsInfo {}.provider(), Arc::new(RecordingVerifier));
+    let restoring_verifier = Arc::new(RestoringVerifier(verifier.clone()));
+    Configs {
+        for_odd_names: config(restoring_provider(&provider), restoring_verifier),
+        usual: config(provider, verifier),
+    }
 });
 
 thread_local! {
@@ -63,8 +65,8 @@ fuzz_target!(|data: &[u8]| {
     if data.first() != Some(&HANDSHAKE) {
         return;
     }
-    let ours = run(data, |stream| odd_server_name::accept(&USUAL, &FOR_ODD_NAMES, stream));
-    let plain = run(data, |stream| TlsAcceptor::from(Arc::clone(&USUAL)).accept(stream));
+    let ours = run(data, |stream| odd_server_name::accept(|_| &*CONFIGS, stream));
+    let plain = run(data, |stream| TlsAcceptor::from(Arc::clone(&CONFIGS.usual)).accept(stream));
 
     let sent = handshake_bytes(data);
     let (first, rest) = split_message(&sent);

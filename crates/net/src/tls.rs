@@ -20,8 +20,8 @@
 //!
 //! Files in reading order: `tls_info`, `reloading`, `x509`, `files`, `certificate_info`,
 //! `credentials`, `certificate_files`, `verifier`, `client_check`, `handshake_error`, `server`,
-//! `odd_server_name`, `handshake_limit`, `client`, `self_signed`, `admission`, `presented`,
-//! `problems`.
+//! `odd_server_name`, `key_exchange`, `handshake_limit`, `client`, `self_signed`, `admission`,
+//! `presented`, `problems`.
 
 mod admission;
 mod certificate_files;
@@ -32,6 +32,7 @@ mod credentials;
 mod files;
 mod handshake_error;
 mod handshake_limit;
+mod key_exchange;
 mod odd_server_name;
 mod presented;
 mod problems;

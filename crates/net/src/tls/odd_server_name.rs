@@ -45,15 +45,23 @@ const MAX_LEGAL_RECORD_BYTES: u16 = 1 << 14;
 /// The longest payload of a record that rustls accepts: one byte less than its `MAX_PAYLOAD`.
 const MAX_ACCEPTED_RECORD_BYTES: u16 = (1 << 14) + 2047;
 
-/// Performs a handshake. `for_odd_names` must use [`restoring_provider`] and [`RestoringVerifier`].
-pub(super) async fn accept(
-    usual: &Arc<ServerConfig>,
-    for_odd_names: &Arc<ServerConfig>,
+/// The same settings for both kinds of clients.
+#[derive(Clone)]
+pub(super) struct Configs {
+    pub(super) usual: Arc<ServerConfig>,
+    /// Must use [`restoring_provider`] and [`RestoringVerifier`].
+    pub(super) for_odd_names: Arc<ServerConfig>,
+}
+
+/// Performs a handshake, with the settings that `choose` returns for the first ClientHello.
+pub(super) async fn accept<'a>(
+    choose: impl FnOnce(&[u8]) -> &'a Configs,
     mut stream: Stream,
 ) -> io::Result<TlsStream<Stream>> {
     let hello = Hello::read(&mut stream, false).await?;
+    let configs = choose(&hello.message);
     let has_odd_name = find_odd_name(&hello.message, SERVER_NAME).is_some();
-    let config = if has_odd_name { for_odd_names } else { usual };
+    let config = if has_odd_name { &configs.for_odd_names } else { &configs.usual };
     let mut session =
         Box::new(ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?);
     hello.answer(&mut session, &mut stream).await?;
@@ -157,9 +165,18 @@ fn change_type(message: &[u8], from: [u8; 2], to: [u8; 2]) -> Option<Vec<u8>> {
     Some([&message[..at], &to, &message[at + 2..]].concat())
 }
 
-/// Returns the position of the extension of this type, if it has a name that rustls refuses. In a
-/// transcript, the ClientHello may lack its end or be followed by other messages.
+/// Returns the position of the extension of this type, if it has a name that rustls refuses.
 fn find_odd_name(message: &[u8], extension: [u8; 2]) -> Option<usize> {
+    let (at, mut content) = find_extension(message, extension)?;
+    let (name_type, mut name) = take_field(&mut content, 2)?.split_first()?;
+    let is_odd =
+        *name_type != HOST_NAME || ServerName::try_from(take_field(&mut name, 2)?).is_err();
+    is_odd.then_some(at)
+}
+
+/// Returns the position and the content of an extension of a ClientHello. In a transcript, that may
+/// lack its end or be followed by other messages.
+pub(super) fn find_extension(message: &[u8], extension: [u8; 2]) -> Option<(usize, &[u8])> {
     let [CLIENT_HELLO, 0, high, low, body @ ..] = message else { return None };
     let body = body.get(..usize::from(u16::from_be_bytes([*high, *low]))).unwrap_or(body);
     // Skips the version and the random bytes, then session id, cipher suites and compressions.
@@ -170,12 +187,9 @@ fn find_odd_name(message: &[u8], extension: [u8; 2]) -> Option<usize> {
     let _extensions_len = rest.split_off(..2)?;
     loop {
         let at = 4 + body.len() - rest.len();
-        let (kind, mut content) = (rest.split_off(..2)?, take_field(&mut rest, 2)?);
+        let (kind, content) = (rest.split_off(..2)?, take_field(&mut rest, 2)?);
         if kind == extension {
-            let (name_type, mut name) = take_field(&mut content, 2)?.split_first()?;
-            let is_odd =
-                *name_type != HOST_NAME || ServerName::try_from(take_field(&mut name, 2)?).is_err();
-            return is_odd.then_some(at);
+            return Some((at, content));
         }
     }
 }
@@ -186,15 +200,14 @@ fn take_field<'a>(rest: &mut &'a [u8], len_bytes: usize) -> Option<&'a [u8]> {
     rest.split_off(..len.iter().fold(0, |len, byte| (len << 8) | usize::from(*byte)))
 }
 
-/// Returns the provider of these settings, with hashes that restore a hidden name.
-pub(super) fn restoring_provider(info: &TlsInfo) -> Arc<CryptoProvider> {
+/// Returns a copy of a provider, with hashes that restore a hidden name.
+pub(super) fn restoring_provider(usual: &CryptoProvider) -> Arc<CryptoProvider> {
     static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
         TlsInfo::default().provider().cipher_suites.iter().copied().map(restoring_suite).collect()
     });
-    let usual = Arc::unwrap_or_clone(info.provider());
     let mut cipher_suites = SUITES.clone();
     cipher_suites.retain(|suite| usual.cipher_suites.iter().any(|it| it.suite() == suite.suite()));
-    Arc::new(CryptoProvider { cipher_suites, ..usual })
+    Arc::new(CryptoProvider { cipher_suites, ..usual.clone() })
 }
 
 /// rustls needs static references. This runs once for each suite.
@@ -339,13 +352,15 @@ mod tests {
         client.write_all(input).await.unwrap();
         client.shutdown().await.unwrap();
         let config = config();
-        let error = accept(&config, &config, Stream::Unix(server)).await.unwrap_err();
+        let configs = Configs { usual: Arc::clone(&config), for_odd_names: config };
+        let error = accept(|_| &configs, Stream::Unix(server)).await.unwrap_err();
         (error, client.read_u8().await.unwrap())
     }
 
     fn config() -> Arc<ServerConfig> {
         let own = rcgen::generate_simple_self_signed([]).unwrap();
-        let builder = ServerConfig::builder_with_provider(restoring_provider(&TlsInfo::default()));
+        let provider = restoring_provider(&TlsInfo::default().provider());
+        let builder = ServerConfig::builder_with_provider(provider);
         let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let config = builder.with_single_cert(vec![own.cert.into()], own.signing_key.into());
         Arc::new(config.unwrap())

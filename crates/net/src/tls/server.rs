@@ -20,7 +20,8 @@ use super::credentials::{Credentials, InUse};
 use super::files::{Authorities, CertificateAndKey};
 use super::handshake_error;
 use super::handshake_limit::HandshakeLimit;
-use super::odd_server_name::{self, RestoringVerifier, restoring_provider};
+use super::key_exchange::{prefers_p384, without_p384};
+use super::odd_server_name::{self, Configs, RestoringVerifier, restoring_provider};
 use super::tls_info::{TlsError, TlsInfo, ticketer};
 use super::verifier::Verifier;
 use super::x509::Usage;
@@ -146,10 +147,16 @@ struct CurrentConfig {
 
 #[derive(Clone)]
 struct Acceptor {
-    usual: Arc<ServerConfig>,
-    for_odd_names: Arc<ServerConfig>,
-    /// The verifier that both use, if they ask for client certificates.
+    with_p384: Configs,
+    without_p384: Configs,
+    /// The verifier that all use, if they ask for client certificates.
     verifier: Option<Arc<Verifier>>,
+}
+
+impl Acceptor {
+    fn configs_for(&self, hello: &[u8]) -> &Configs {
+        if prefers_p384(hello) { &self.with_p384 } else { &self.without_p384 }
+    }
 }
 
 impl fmt::Debug for ServerTls {
@@ -243,8 +250,7 @@ impl ServerTls {
             return Err(Some("tls: first record does not look like a TLS handshake".to_owned()));
         }
         let acceptor = self.acceptor();
-        let result =
-            odd_server_name::accept(&acceptor.usual, &acceptor.for_odd_names, stream).await;
+        let result = odd_server_name::accept(|hello| acceptor.configs_for(hello), stream).await;
         let stream = result.map_err(|error| self.endpoint.reason_to_log(&error))?;
         let (_, session) = stream.get_ref();
         handshake_info.server_name = session.server_name().unwrap_or_default().to_owned();
@@ -360,7 +366,7 @@ fn acceptor(
         None => Arc::new(NoClientAuth),
         Some(verifier) => verifier,
     };
-    let config = |provider, of_clients| -> Result<_, TlsError> {
+    let config = |provider, of_clients: Arc<dyn ClientCertVerifier>| -> Result<_, TlsError> {
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&info.versions())?
             .with_client_cert_verifier(of_clients);
@@ -373,9 +379,15 @@ fn acceptor(
         config.send_tls13_tickets = 1;
         Ok(Arc::new(config))
     };
-    let usual = config(info.provider(), Arc::clone(&of_clients))?;
-    let for_odd_names = config(restoring_provider(info), Arc::new(RestoringVerifier(of_clients)))?;
-    Ok(Acceptor { usual, for_odd_names, verifier })
+    let configs = |provider: Arc<_>| -> Result<_, TlsError> {
+        let restoring_verifier = Arc::new(RestoringVerifier(Arc::clone(&of_clients)));
+        Ok(Configs {
+            for_odd_names: config(restoring_provider(&provider), restoring_verifier)?,
+            usual: config(provider, Arc::clone(&of_clients))?,
+        })
+    };
+    let without_p384 = configs(without_p384(&info.provider()))?;
+    Ok(Acceptor { with_p384: configs(info.provider())?, without_p384, verifier })
 }
 
 impl From<TlsError> for io::Error {

@@ -1,5 +1,6 @@
 //! Handshakes between client and server, with certificates generated for each test.
 
+mod key_exchange;
 mod problems;
 mod resumption;
 mod rotation;

@@ -76,6 +76,7 @@ impl TlsInfo {
     /// are not configurable.
     pub(super) fn provider(&self) -> Arc<CryptoProvider> {
         let mut provider = aws_lc_rs::default_provider();
+        provider.kx_groups = super::key_exchange::GROUPS.into();
         if !self.cipher_suites.is_empty() {
             let wanted: Vec<CipherSuite> =
                 self.cipher_suites.iter().filter_map(|name| find_suite(name)).collect();
