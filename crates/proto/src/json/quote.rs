@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
+
 /// Quotes bytes, and escapes those that are not printable or not UTF-8.
 pub fn quote(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() + 2);
@@ -59,12 +61,8 @@ pub fn is_printable(c: char) -> bool {
     if c.is_ascii() {
         return matches!(c, ' '..='~');
     }
-    // The standard library escapes the other characters, and marks at the start of a text. The
-    // letter before `c` keeps it from the start.
-    let mut buffer = [b'a'; 5];
-    let len = buffer.get_mut(1..).map_or(0, |rest| c.encode_utf8(rest).len());
-    let text = buffer.get(..=len).and_then(|text| std::str::from_utf8(text).ok());
-    text.is_some_and(|text| text.escape_debug().nth(1) == Some(c))
+    let group = c.general_category_group();
+    !matches!(group, GeneralCategoryGroup::Separator | GeneralCategoryGroup::Other)
 }
 
 #[cfg(test)]
