@@ -109,7 +109,7 @@ impl Drop for Bucket {
 /// `ResourceBusy` stands for a store that is overloaded, and `Other` for a failure without a
 /// status.
 fn to_io_error(error: &Error) -> io::Error {
-    // The library has no types for most statuses, nor for any of a listing.
+    // The library has no types for most statuses.
     let text = error.to_string();
     let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse().ok());
     let kind = match (error, status) {

@@ -166,6 +166,7 @@ fn an_external_account_of_google_exchanges_the_token_in_a_file() {
         (200, r#"{"accessToken":"impersonated"}"#),
         (200, ""),
         (200, ""),
+        (200, ""),
     ]);
     let dir = TempDir::new("credentials");
     let open_with = |source| {
@@ -193,4 +194,6 @@ fn an_external_account_of_google_exchanges_the_token_in_a_file() {
     mock.expect(&["POST /impersonate ", "Bearer federated"]);
     mock.expect(&["PUT /b/a ", "Bearer impersonated"]);
     mock.expect(&["PUT /b/a ", "Bearer impersonated"]);
+    target.delete(&["a".to_owned()]).unwrap();
+    mock.expect(&["DELETE /b/a ", "Bearer impersonated"]);
 }

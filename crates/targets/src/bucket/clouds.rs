@@ -175,6 +175,8 @@ fn connect_google(
     if let Some(endpoint) = &url.endpoint {
         builder = builder.with_base_url(endpoint);
     }
+    // Requests for batches belong to another API, and their parts are not retried.
+    let builder = builder.with_disable_bulk_delete(true);
     let built = builder.with_retry(retries()).with_http_connector(connector).build();
     Ok(Arc::new(built.map_err(|error| failed(&error))?))
 }
