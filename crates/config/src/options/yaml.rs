@@ -70,7 +70,7 @@ impl YamlDocument {
                 Ok(raw.into())
             }
             YamlValue::Scalar(Json::Bool(_)) if !has_yaml_letter_case(raw) => Ok(raw.into()),
-            YamlValue::Scalar(Json::String(_)) if is_decimal(raw) && !has_string_tag => {
+            YamlValue::Scalar(Json::String(_)) if has_leading_zero(raw) && !has_string_tag => {
                 inexact_integer_json(raw, node.line)
             }
             YamlValue::LargeInteger => inexact_integer_json(raw, node.line),
@@ -119,9 +119,10 @@ fn has_yaml_letter_case(word: &str) -> bool {
     word == word.to_ascii_uppercase() || rest == rest.to_ascii_lowercase()
 }
 
-fn is_decimal(word: &str) -> bool {
+/// Returns whether a word is an integer that begins with a zero.
+fn has_leading_zero(word: &str) -> bool {
     let digits = word.trim_prefix(['+', '-']);
-    !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+    digits.starts_with('0') && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Converts an integer that needs more than 64 bits, or that looks octal but is not, such as `08`.
