@@ -85,7 +85,8 @@ impl Dialer {
     /// URL. It gets a `Host` header unless it has one. For a proxy that forwards it, it also gets
     /// the whole URL and the credentials of the proxy.
     pub fn address_request<B>(&self, url: &Url, request: &mut Request<B>) {
-        let host = (!url.scheme().is_unix()).then(|| HeaderValue::from_str(&url.address()).ok());
+        let host = (!url.scheme().is_unix())
+            .then(|| HeaderValue::from_bytes(url.address().as_bytes()).ok());
         let host = host.flatten().unwrap_or(HeaderValue::from_static("localhost"));
         let host = request.headers_mut().entry(HOST).or_insert(host).clone();
         let Some(proxy) = self.proxies.find(url).filter(|proxy| proxy.forwards(url)) else {

@@ -54,7 +54,7 @@ pub(crate) fn insert_identity(
     insert_id(headers, CLUSTER_ID, cluster_id);
     headers.insert(SERVER_VERSION, HeaderValue::from_static(pintle_node::SERVER_VERSION));
     headers.insert(MIN_CLUSTER_VERSION, HeaderValue::from_static(MIN_SUPPORTED_VERSION_TEXT));
-    if let Ok(urls) = HeaderValue::from_str(&urls.join(",")) {
+    if let Ok(urls) = HeaderValue::from_bytes(urls.join(",").as_bytes()) {
         headers.insert(PEER_URLS, urls);
     }
 }

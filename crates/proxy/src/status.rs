@@ -34,7 +34,7 @@ pub(crate) fn metadata(caller: &Caller) -> Metadata {
         api_version: caller
             .api_version
             .as_ref()
-            .and_then(|text| http::HeaderValue::from_str(text).ok()),
+            .and_then(|text| http::HeaderValue::from_bytes(text.as_bytes()).ok()),
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) fn error_response(status: &Status) -> Response<HttpBody> {
     *response.status_mut() = http_status(status.code);
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     if status.code == Code::Unauthenticated
-        && let Ok(message) = HeaderValue::from_str(&status.message)
+        && let Ok(message) = HeaderValue::from_bytes(status.message.as_bytes())
     {
         response.headers_mut().insert(WWW_AUTHENTICATE, message);
     }

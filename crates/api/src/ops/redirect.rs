@@ -44,7 +44,7 @@ pub(super) fn response(method: &Method, location: &str) -> Response<Bytes> {
         *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
         response
     };
-    if let Ok(location) = HeaderValue::from_str(location) {
+    if let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) {
         response.headers_mut().insert(LOCATION, location);
     }
     response
@@ -76,5 +76,6 @@ mod tests {
         let get = response(&Method::GET, "/a?\"");
         assert_eq!(get.body(), "<a href=\"/a?&#34;\">Temporary Redirect</a>.\n\n");
         assert!(response(&Method::POST, "/a").body().is_empty());
+        assert!(response(&Method::GET, "/a?\u{e9}").headers().contains_key(LOCATION));
     }
 }

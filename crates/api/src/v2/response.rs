@@ -21,7 +21,7 @@ pub(super) fn status_code(status: u16) -> StatusCode {
 /// Adds a header, unless the value has characters that a header must not have.
 pub(super) fn add_header(headers: &mut HeaderMap, name: &str, value: &str) {
     if let (Ok(name), Ok(value)) =
-        (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value))
+        (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_bytes(value.as_bytes()))
     {
         headers.append(name, value);
     }
