@@ -188,9 +188,10 @@ fn base_layer(release: &Release, components: &mut Vec<Component>) -> anyhow::Res
     let program = read(&release.program)?;
     let mut layer = Layer::default();
     if !release.is_static {
-        for library in elf::libraries(&release.program)? {
-            layer.file(&library, 0o755, read(Path::new(&library))?);
-            add_components(components, Path::new(&library))?;
+        let libraries = elf::libraries(&release.program)?;
+        for library in &libraries {
+            layer.file(&elf::path_in_image(library, &libraries), 0o755, read(Path::new(library))?);
+            add_components(components, Path::new(library))?;
         }
     }
     layer.file("usr/local/bin/etcd", 0o755, program);

@@ -70,7 +70,7 @@ pub(super) fn build_command(
     let metadata: Value = serde_json::from_str(&metadata)?;
     let target_directory =
         metadata["target_directory"].as_str().context("cargo names no target")?;
-    // If rustup has the sources of Rust's library, the compiler uses their path instead of this one.
+    // If rustup has the sources of Rust's library, the compiler prefers their path to this one.
     let library_path = format!("/rustc/{}", rustc_fact("commit-hash")?);
     let library_sources = rustc_print("sysroot")?.join("lib/rustlib/src/rust");
 

@@ -36,3 +36,15 @@ pub(super) fn libraries(program: &Path) -> anyhow::Result<Vec<String>> {
     });
     Ok(paths.collect())
 }
+
+/// Returns the path in an image for one of these libraries. An image has no `ld.so.cache`, so all
+/// except the loader go beside the C library, also those of a compiler in another directory.
+pub(super) fn path_in_image(library: &str, libraries: &[String]) -> String {
+    let directory = libraries.iter().find_map(|path| path.strip_suffix("/libc.so.6"));
+    match (directory, library.rsplit_once('/')) {
+        (Some(directory), Some((_, name))) if !name.starts_with("ld-") => {
+            format!("{directory}/{name}")
+        }
+        _ => library.to_owned(),
+    }
+}
