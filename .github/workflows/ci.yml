@@ -38,7 +38,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-          micromamba create -y -q -p /opt/tools -c conda-forge python=3.15 openjdk=25 maven
+          micromamba create -y -q -p /opt/tools -c conda-forge python=3.15 openjdk=25 maven=3.10
           echo /opt/tools/bin >>"$GITHUB_PATH"
           # Debian 12 has GCC 12, which does not know C23. The headers and libraries stay Debian's.
           micromamba create -y -q -p /opt/gcc -c conda-forge gcc=16 gxx=16

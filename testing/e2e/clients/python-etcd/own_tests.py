@@ -63,6 +63,8 @@ def main() -> int:
     test_simple.EtcdIntegrationTest._get_exe = classmethod(lambda cls: program)
     test_simple.helpers = types.SimpleNamespace(EtcdProcessHelper=Processes)
     helpers.time = types.SimpleNamespace(sleep=lambda seconds: None)
+    # The tests use a name that Python 3.12 has removed.
+    test_simple.EtcdIntegrationTest.assertEquals = unittest.TestCase.assertEqual
     names = [name for name in vars(test_simple) if name.startswith("Test")]
     for _ in range(ATTEMPTS):
         tests = unittest.defaultTestLoader.loadTestsFromNames(names, test_simple)

@@ -1,7 +1,7 @@
 // The last release of confd. It has no go.mod, so this file chooses its dependencies.
 module peers/confd
 
-go 1.26.0
+go 1.27
 
 require github.com/coreos/etcd v3.3.27+incompatible // indirect
 
