@@ -7,6 +7,7 @@ and auth are left out, since most of them fail with etcd 3.4 too.
 """
 
 import importlib
+import multiprocessing
 import os
 import shutil
 import sys
@@ -63,6 +64,8 @@ def main() -> int:
     test_simple.EtcdIntegrationTest._get_exe = classmethod(lambda cls: program)
     test_simple.helpers = types.SimpleNamespace(EtcdProcessHelper=Processes)
     helpers.time = types.SimpleNamespace(sleep=lambda seconds: None)
+    # The tests run local functions in other processes.
+    multiprocessing.set_start_method("fork")
     # The tests use a name that Python 3.12 has removed.
     test_simple.EtcdIntegrationTest.assertEquals = unittest.TestCase.assertEqual
     names = [name for name in vars(test_simple) if name.startswith("Test")]
