@@ -77,7 +77,7 @@ pub(crate) fn get_id(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
 }
 
 pub(crate) fn get_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
+    str::from_utf8(headers.get(name)?.as_bytes()).ok()
 }
 
 /// Returns the sender's peer URLs.
@@ -123,6 +123,13 @@ mod tests {
             }
         }
         headers
+    }
+
+    #[test]
+    fn peer_urls_need_not_be_ascii() {
+        let urls = ["http://a:2380", "unix://\u{e9}:2380"];
+        let value = HeaderValue::from_bytes(urls.join(",").as_bytes()).expect("the value is valid");
+        assert_eq!(peer_urls(&HeaderMap::from_iter([(PEER_URLS, value)])), urls);
     }
 
     #[test]

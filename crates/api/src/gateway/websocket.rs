@@ -117,7 +117,7 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
     if let Some(value) = cookies.find_map(|cookie| cookie.trim().strip_prefix("token=")) {
         token = Some(format!("Bearer {}", value.trim_matches('"')));
     }
-    let token = token.and_then(|token| HeaderValue::from_bytes(token.as_bytes()).ok());
+    let token = token.and_then(|token| HeaderValue::try_from(token).ok());
     out.extend(token.map(|token| (AUTHORIZATION, token)));
     out
 }
