@@ -129,7 +129,8 @@ fn file_setting(row: &OptionRow, value: &str) -> String {
     } else if !matches!(row.kind, ValueKind::Bool | ValueKind::Uint(_) | ValueKind::Int)
         && !is_yaml_string(&value)
     {
-        value = format!("{value:?}");
+        // A string of JSON is also one of YAML.
+        value = serde_json::Value::from(value).to_string();
     }
     let (last, objects) = match row.file {
         FileKey::Path([objects @ .., last]) => (*last, objects),

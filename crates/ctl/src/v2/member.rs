@@ -2,6 +2,7 @@
 
 use http::Method;
 use pintle_net::parse_urls;
+use pintle_proto::json::quote;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -109,9 +110,9 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         let name = if member.id == id { &name } else { &member.name };
         cluster.extend(member.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
-    let cluster = cluster.join(",");
+    let [name, cluster] = [name, cluster.join(",")].map(|text| quote(text.as_bytes()));
     context.write_line(format_args!(
-        "\nETCD_NAME={name:?}\nETCD_INITIAL_CLUSTER={cluster:?}\n\
+        "\nETCD_NAME={name}\nETCD_INITIAL_CLUSTER={cluster}\n\
          ETCD_INITIAL_CLUSTER_STATE=\"existing\""
     ))
 }
