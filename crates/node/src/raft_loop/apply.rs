@@ -447,6 +447,8 @@ impl RaftLoop {
         if outcome.is_ok() {
             self.update_peers();
         }
+        // As in etcd, the status includes a change of the members once that is answered.
+        self.publish_durable_index();
         if let Some(pending) = self.proposals.take_pending(encoded.id()) {
             let revision = self.parts.state.views().reader.current_revision();
             let outcome = outcome.map(|()| AppliedRequest {
