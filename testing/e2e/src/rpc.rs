@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, RangeRequest,
+    StatusRequest,
 };
 use pintle_proto::{Rpc, rpc};
 use tokio::runtime::Runtime;
@@ -55,6 +57,17 @@ impl Client {
     /// Sends a request and waits for the reply.
     pub fn call<R: Rpc>(&self, request: &R) -> Result<R::Reply, Status> {
         self.runtime.block_on(reply_within(REPLY_TIMEOUT, self.grpc.call(request)))
+    }
+
+    /// Waits until the status counts all committed entries as applied. Both pintle and etcd answer
+    /// a write before that.
+    pub fn wait_for_applied_index(&self) -> anyhow::Result<()> {
+        let mut last = None;
+        let caught_up = crate::wait_until(Duration::from_secs(30), || {
+            let status = last.insert(self.call(&StatusRequest {})).as_ref().ok()?;
+            (status.raft_applied_index == status.raft_index).then_some(())
+        });
+        caught_up.with_context(|| format!("the applied index stays behind: {last:?}"))
     }
 
     /// Deactivates all alarms.

@@ -146,6 +146,7 @@ impl ScriptTarget for CtlTarget<'_> {
 
     fn settle(&self) {
         self.member.wait_for_storage_version().unwrap();
+        self.client().wait_for_applied_index().unwrap();
     }
 
     fn client(&self) -> Client {

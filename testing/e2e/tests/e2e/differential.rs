@@ -3,12 +3,10 @@
 //! Long run: `PINTLE_ROUNDS=500 cargo test --release -p pintle-e2e differential --
 //! --include-ignored`.
 
-use std::time::Duration;
-
 use pintle_e2e::{Client, Member, Request, RequestGenerator, RequestMix, Server, TempDir};
 use pintle_env::Random;
 use pintle_proto::etcdserverpb::{
-    AuthStatusRequest, CompactionRequest, HashKvRequest, HashRequest, PutRequest, StatusRequest,
+    AuthStatusRequest, CompactionRequest, HashKvRequest, HashRequest, PutRequest,
 };
 
 use crate::etcd_tools::log_entries;
@@ -63,16 +61,6 @@ impl TestServer {
         self.member.restart(server).unwrap();
         self.client = Client::connect(&self.member).unwrap();
     }
-
-    /// Both servers answer a write before their status counts it as applied.
-    fn wait_for_applied_index(&self) {
-        let mut status = None;
-        let caught_up = pintle_e2e::wait_until(Duration::from_secs(30), || {
-            let status = status.insert(self.client.call(&StatusRequest {}).unwrap());
-            (status.raft_applied_index == status.raft_index).then_some(())
-        });
-        assert!(caught_up.is_some(), "the applied index stays behind: {status:?}");
-    }
 }
 
 /// Sends the same requests to both servers and compares the replies. Returns both servers.
@@ -84,8 +72,8 @@ fn compare(pintle: &Server, etcd: &Server, seed: u64, mix: RequestMix) -> (TestS
     for number in 0..count {
         let request = generator.next_request();
         if matches!(request, Request::Status(_)) {
-            theirs.wait_for_applied_index();
-            ours.wait_for_applied_index();
+            theirs.client.wait_for_applied_index().unwrap();
+            ours.client.wait_for_applied_index().unwrap();
         }
         let expected = theirs.client.block_on(async |grpc| request.send(grpc).await);
         assert!(!expected.is_lost(), "{request:?}: {expected:?}\n{}", theirs.member.log_tail());

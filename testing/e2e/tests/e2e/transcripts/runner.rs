@@ -21,7 +21,7 @@ pub(crate) trait ScriptTarget {
     fn command(&self, args: &[String]) -> Command;
     /// Returns the output and exit code of a command, masked.
     fn show(&self, args: &[String], outcome: &CommandOutput) -> String;
-    /// Waits until the storage version is set.
+    /// Waits until the status has the storage version and the last applied index.
     fn settle(&self);
     /// Returns a client, for requests that etcdctl cannot make.
     fn client(&self) -> Client;

@@ -11,7 +11,7 @@
 //! @shows a 2                     wait until "a" has printed two lines
 //! @release a                     interrupt "a"
 //! @keys 2 l                      wait until there are two keys with the prefix "l"
-//! @settle                        wait until the storage version is set
+//! @settle                        wait for the storage version and the applied index
 //! @grant 1f 600                  grant a lease with this ID (hex) and TTL
 //! @raise nospace                 raise an alarm (or "corrupt") at the member
 //! ```
