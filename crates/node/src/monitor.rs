@@ -54,6 +54,13 @@ async fn answer(driver: Arc<Driver>, question: Question) {
             let is_served = driver.read_barrier().await.is_ok();
             context.supervisor().note_own_read(context.now(), is_served);
         }
+        Question::Members(id) => {
+            let Some(request) = context.peers.get().map(|it| it.members(id)) else { return };
+            // After a failure, the next request of the candidate repeats the question.
+            let Ok(members) = request.await else { return };
+            let _ =
+                driver.with_raft_loop(move |it| it.note_members_of_candidate(id, &members)).await;
+        }
     }
 }
 

@@ -6,8 +6,8 @@
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `proposals`, `log`, `log_writer`,
 //! `apply`, `apply_ahead`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`,
 //! `failover`, `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`,
-//! `install_snapshot`, `lost_log`, `lost_position`, `history`, `history_marker`, `held_forwarded`,
-//! `publications`, `unneeded_entries`, `v2`, `serving_learner`.
+//! `install_snapshot`, `lost_log`, `lost_position`, `first_vote`, `history`, `history_marker`,
+//! `held_forwarded`, `publications`, `unneeded_entries`, `v2`, `serving_learner`.
 
 mod apply;
 mod apply_ahead;
@@ -17,6 +17,7 @@ mod catch_up;
 mod db_commits;
 mod election;
 mod failover;
+mod first_vote;
 mod full_disk;
 mod heartbeats;
 mod held_forwarded;
@@ -70,6 +71,7 @@ use batch::Batch;
 use catch_up::CatchUp;
 use db_commits::DbCommits;
 use election::Election;
+use first_vote::FirstVote;
 use heartbeats::HeartbeatTimes;
 use history::History;
 pub(crate) use install_snapshot::ReceivedSnapshot;
@@ -205,6 +207,7 @@ pub(crate) struct RaftLoop {
     has_leader_timed_out: bool,
     heartbeats: HeartbeatTimes,
     leader_check: LeaderCheck,
+    first_vote: FirstVote,
     history: History,
     outgoing_snapshots: OutgoingSnapshots,
     received_snapshot: Option<ReceivedSnapshot>,
@@ -270,6 +273,7 @@ impl RaftLoop {
             has_leader_timed_out: false,
             heartbeats: HeartbeatTimes::default(),
             leader_check: LeaderCheck::default(),
+            first_vote: FirstVote::default(),
             history: History::default(),
             outgoing_snapshots: OutgoingSnapshots::default(),
             received_snapshot: None,

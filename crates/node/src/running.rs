@@ -130,6 +130,11 @@ impl Running {
     async fn publish_attributes(&self) -> Result<(), crate::Error> {
         self.node.versions().wait_for_cluster_version().await?;
         let status = &self.node.context.member_status;
+        // Its first client URLs tell the others that this member has stored entries of a leader.
+        let applied = status.applied.read();
+        while status.durable.read() < applied && !self.has_served() && !status.stopped.is_set() {
+            tokio::time::sleep(LEADER_POLL).await;
+        }
         if status.learner.is_set() && status.stays_learner.is_set() && !self.has_served() {
             self.node.membership().check_own_learner_limit().await?;
         }

@@ -84,7 +84,7 @@ pub(crate) struct Observations<'a> {
     pub(crate) others: &'a [Member],
 }
 
-/// A fact that the supervisor needs. It goes on without an answer.
+/// A fact that the supervisor or the raft loop needs. They go on without an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Question {
     /// The report of this member.
@@ -93,6 +93,8 @@ pub enum Question {
     Read(u64),
     /// Whether the asking member serves a linearizable read itself.
     OwnRead,
+    /// The member list of this candidate.
+    Members(u64),
 }
 
 /// The work that the supervisor has for its member.

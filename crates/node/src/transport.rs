@@ -165,6 +165,11 @@ pub trait PeerTransport: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
 
+    /// Requests the member list of a member. By default the request fails.
+    fn members(&self, _member: u64) -> PeerResponse<Vec<Member>> {
+        Box::pin(std::future::ready(Err(PeerError::NotFound)))
+    }
+
     /// Requests the status of a member. One of etcd fails with [`PeerError::NotFound`],
     /// as all do by default.
     fn status(&self, _member: u64) -> PeerResponse<crate::rejoin::PeerStatus> {

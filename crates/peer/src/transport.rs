@@ -445,9 +445,7 @@ impl PeerTransport for Transport {
                 request
             };
             let response = shared.request(member, request).await.map_err(peer_error)?;
-            let members: Vec<MemberJson> =
-                serde_json::from_slice(&response).map_err(|error| malformed_response(&error))?;
-            Ok(members.into_iter().map(Member::from).collect())
+            decode_members(&response)
         })
     }
 
@@ -497,6 +495,14 @@ impl PeerTransport for Transport {
         })
     }
 
+    fn members(&self, member: u64) -> PeerResponse<Vec<Member>> {
+        let shared = Arc::clone(&self.shared);
+        self.shared.spawn_request(async move {
+            let response = shared.request(member, || get("/members")).await.map_err(peer_error)?;
+            decode_members(&response)
+        })
+    }
+
     fn status(&self, member: u64) -> PeerResponse<pintle_node::rejoin::PeerStatus> {
         let shared = Arc::clone(&self.shared);
         self.shared.spawn_request(async move {
@@ -532,6 +538,12 @@ impl PeerTransport for Transport {
             })
         })
     }
+}
+
+fn decode_members(json: &[u8]) -> Result<Vec<Member>, PeerError> {
+    let members: Vec<MemberJson> =
+        serde_json::from_slice(json).map_err(|error| malformed_response(&error))?;
+    Ok(members.into_iter().map(Member::from).collect())
 }
 
 pub(crate) const PROTOBUF: &str = "application/protobuf";

@@ -13,8 +13,8 @@
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`, `messages`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
 //! `lease_holder`, `slow_disks`, `apply_ahead`, `supervision`, `member_changes`, `healer`,
-//! `data_loss`, `operator`, `final_checks`, `backups`, `endings`, `cases`, `scripts`. `rollbacks`
-//! is a simulation of its own.
+//! `data_loss`, `operator`, `final_checks`, `backups`, `endings`, `cases`, `scripts`, `founders`.
+//! `rollbacks` is a simulation of its own.
 
 mod apply_ahead;
 mod backups;
@@ -28,6 +28,7 @@ mod endings;
 mod event_queue;
 mod faults;
 mod final_checks;
+mod founders;
 mod healer;
 mod host;
 mod large_store;

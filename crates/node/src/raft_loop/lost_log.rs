@@ -35,13 +35,6 @@ pub(super) struct LeaderCheck {
 }
 
 impl RaftLoop {
-    /// Returns whether the log has the entries of a new cluster, and none of a leader. The first
-    /// leader has the term 2.
-    pub(crate) fn has_only_initial_entries(&self) -> bool {
-        self.parts.raft.storage().term(self.parts.raft.status().last_index)
-            == Ok(pintle_raft::Term(1))
-    }
-
     /// Logs once that this member has lost a part of its log. All other errors of raft stop it.
     pub(super) fn report_lost_log(&mut self) -> Result<(), Fatal> {
         let log_lost = &self.context.member_status.log_lost;

@@ -108,7 +108,10 @@ impl RaftLoop {
                 return self.proposals.forwarded().push(self.now, max_age, message);
             }
         }
-        if self.backlog_drops(&message) || self.is_vote_for_old_log(&message) {
+        if self.backlog_drops(&message)
+            || self.is_vote_for_old_log(&message)
+            || self.withhold_first_vote(&message)
+        {
             return;
         }
         if matches!(message.body, Body::TransferLeader) {

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use pintle_proto::etcdserverpb::Member;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::Stepped;
+use crate::raft_loop::RaftLoop;
+use crate::raft_loop::queue::Command;
 use crate::{BackupEvent, BackupHealth, BackupTargetId, PeerReport, Question};
 
 impl Stepped {
@@ -40,6 +43,12 @@ impl Stepped {
     /// Takes the report of another member; `None` if that has not answered.
     pub fn note_report(&self, id: u64, report: Option<PeerReport>) {
         self.context.supervisor().note_report(self.context.now(), id, report);
+    }
+
+    /// Queues the answer to [`Question::Members`] for the next step.
+    pub fn note_members(&mut self, id: u64, members: Vec<Member>) {
+        let note = move |it: &mut RaftLoop| it.note_members_of_candidate(id, &members);
+        self.input.commands.push(Command::Call(Box::new(note)));
     }
 
     /// Notes that another member with a healthy disk has served a read.

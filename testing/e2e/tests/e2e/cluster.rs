@@ -12,6 +12,7 @@ pub(crate) mod discovery;
 mod etcdctl;
 mod failover;
 mod faults;
+mod first_vote;
 mod healing;
 mod healing_rules;
 mod hosts;

@@ -96,9 +96,16 @@ impl Cluster {
         Ok(())
     }
 
-    fn propose_put(&mut self, host: HostIndex) -> CheckResult {
+    pub(super) fn propose_put(&mut self, host: HostIndex) -> CheckResult {
         let put = Some(PutRequest { key: "last".into(), ..PutRequest::default() });
-        let request = InternalRaftRequest { put, ..InternalRaftRequest::default() };
+        self.propose_at(host, InternalRaftRequest { put, ..InternalRaftRequest::default() })
+    }
+
+    pub(super) fn propose_at(
+        &mut self,
+        host: HostIndex,
+        request: InternalRaftRequest,
+    ) -> CheckResult {
         if let Some(member) = &mut self.hosts[host].member {
             self.committed_state.record_proposal(member.propose(request.clone()), request)?;
         }
@@ -118,7 +125,7 @@ impl Cluster {
         self.switch_off(host)
     }
 
-    fn switch_on(&mut self, host: HostIndex) -> CheckResult {
+    pub(super) fn switch_on(&mut self, host: HostIndex) -> CheckResult {
         self.hosts[host].has_left = false;
         self.start(host)
     }

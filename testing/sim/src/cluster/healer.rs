@@ -28,6 +28,7 @@ use crate::violation::{CheckResult, Checker, ensure};
 pub(super) use calls::{Call, Caller, Request};
 pub(super) use invariants::IdHistory;
 use invariants::RunningSuspects;
+pub(super) use running::publication;
 
 /// The pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);

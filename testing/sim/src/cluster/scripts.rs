@@ -8,7 +8,7 @@ use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use super::backups::Backups;
 use super::cases::Case;
-use super::{Cluster, ClusterPlan, Healing, Scenario};
+use super::{Cluster, ClusterPlan, Healing, Scenario, founders};
 use crate::violation::{CheckResult, Checker, Violation, ensure};
 
 /// A situation that a script reaches.
@@ -18,6 +18,13 @@ pub enum Script {
     RemovalDuringStart,
     /// An idle sole member begins a base of hundreds of parts just before the backups are checked.
     LateLargeBase,
+    /// A founder without `--auto-rejoin` loses its disk, and only members without the last write
+    /// run beside it.
+    WipedFounder,
+    /// The same, but nobody has seen the founder start, so the write is lost.
+    WipedUnknownFounder,
+    /// A founder starts for the first time when its vote is needed.
+    LateFounder,
 }
 
 /// Runs a script on a cluster without clients and faults.
@@ -25,6 +32,9 @@ pub fn run_script(seed: u64, script: Script) -> Result<(), Violation> {
     let done = match script {
         Script::RemovalDuringStart => remove_voter_during_start(seed),
         Script::LateLargeBase => upload_late_large_base(seed),
+        Script::WipedFounder => founders::wipe_founder(seed, true),
+        Script::WipedUnknownFounder => founders::wipe_founder(seed, false),
+        Script::LateFounder => founders::start_late_founder(seed),
     };
     done.map_err(|(checker, what)| Violation { seed, action: 0, checker, what })
 }
@@ -83,9 +93,7 @@ fn upload_late_large_base(seed: u64) -> CheckResult {
         let value = (0..6000).map(|_| cluster.random.next_u64() as u8).collect();
         let put = PutRequest { key: key.to_string().into(), value, ..PutRequest::default() };
         let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
-        let member = cluster.hosts[0].member.as_mut().expect("the member runs");
-        cluster.committed_state.record_proposal(member.propose(request.clone()), request)?;
-        cluster.step(0)?;
+        cluster.propose_at(0, request)?;
     }
     cluster.wait_until("all keys are written", |it| it.committed_state.model.revision() > KEYS)?;
     cluster.backups = Some(Backups::with_smallest_objects(cluster.random.split()));

@@ -63,9 +63,17 @@ impl Cluster {
     }
 
     fn answer_question(&mut self, host: HostIndex, question: Question) {
-        let (Question::Report(id) | Question::Read(id)) = question else { return };
+        let (Question::Report(id) | Question::Read(id) | Question::Members(id)) = question else {
+            return;
+        };
         let asked = self.by_id.get(&id).copied();
         let asked = asked.filter(|to| self.is_linked(host, *to) && self.hosts[*to].is_running());
+        if question == Question::Members(id) {
+            let Some(asked) = asked.and_then(|to| self.hosts[to].member.as_ref()) else { return };
+            let members = asked.views().members.list().iter().map(Into::into).collect();
+            let member = self.hosts[host].member.as_mut().expect("the member runs");
+            return member.note_members(id, members);
+        }
         let member = self.hosts[host].member.as_ref().expect("the member runs");
         if question == Question::Report(id) {
             asked.into_iter().for_each(|asked| self.update_connections(asked));

@@ -16,6 +16,17 @@ use crate::cluster::event_queue::HostIndex;
 use crate::cluster::{Cluster, ClusterBug};
 use crate::violation::CheckResult;
 
+/// Returns the request with which a member publishes its name and its client URLs.
+pub(in crate::cluster) fn publication(
+    member_id: u64,
+    name: String,
+    client_urls: Vec<String>,
+) -> InternalRaftRequest {
+    let member_attributes = Some(Attributes { name, client_urls });
+    let set = ClusterMemberAttrSetRequest { member_id, member_attributes };
+    InternalRaftRequest { cluster_member_attr_set: Some(Box::new(set)), ..Default::default() }
+}
+
 impl Cluster {
     pub(super) fn watch_member(&mut self, host: HostIndex) -> CheckResult {
         let member = self.hosts[host].member.as_ref().expect("the member runs");
@@ -50,13 +61,8 @@ impl Cluster {
 
     fn publish(&mut self, host: HostIndex) -> CheckResult {
         let policy = &self.healers[host].policy;
-        let (name, client_urls) = (policy.name.clone(), policy.peer_urls.clone());
-        let set = ClusterMemberAttrSetRequest {
-            member_id: self.hosts[host].id,
-            member_attributes: Some(Attributes { name, client_urls }),
-        };
-        let cluster_member_attr_set = Some(Box::new(set));
-        let request = InternalRaftRequest { cluster_member_attr_set, ..Default::default() };
+        let request =
+            publication(self.hosts[host].id, policy.name.clone(), policy.peer_urls.clone());
         self.call(host, host, Task::Publish, Request::Propose(Box::new(request)))
     }
 
