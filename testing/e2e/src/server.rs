@@ -1,6 +1,6 @@
 //! Server binaries: pintle and several versions of etcd.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
@@ -58,6 +58,12 @@ pub fn xtask() -> PathBuf {
     PATH.get_or_init(|| own_program("xtask", "PINTLE_XTASK")).clone()
 }
 
+/// Returns the directory `target/PROFILE` of a test program.
+fn profile_dir(test: &Path) -> &Path {
+    let is_profile = |dir: &&Path| dir.join(".cargo-lock").exists();
+    test.ancestors().find(is_profile).expect("cargo has locked the directory of the profile")
+}
+
 /// Returns the path in `variable`, which `cargo xtask` sets. Under `cargo test`, builds the program
 /// in the target directory and profile of the running test.
 fn own_program(package: &str, variable: &str) -> PathBuf {
@@ -65,8 +71,7 @@ fn own_program(package: &str, variable: &str) -> PathBuf {
         return workspace_root().join(path);
     }
     let test = std::env::current_exe().expect("the path of the test binary is known");
-    // target/<profile>/deps/e2e-<hash>
-    let profile = test.ancestors().nth(2).expect("tests are in <profile>/deps");
+    let profile = profile_dir(&test);
     let target = profile.parent().expect("the profile is in the target directory");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
@@ -79,4 +84,16 @@ fn own_program(package: &str, variable: &str) -> PathBuf {
     let status = command.current_dir(workspace_root()).status().expect("cargo can be started");
     assert!(status.success(), "cargo build --bin {package}: {status}");
     profile.join(package)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directory_of_the_profile_is_found_from_a_test_program() {
+        let test = std::env::current_exe().unwrap();
+        let target = profile_dir(&test).parent().unwrap();
+        assert!(target.join("CACHEDIR.TAG").exists(), "{}", target.display());
+    }
 }
