@@ -61,6 +61,10 @@ pub trait Host: Sized + Send + Sync + 'static {
     fn has_fair_scheduling(&self) -> bool {
         false
     }
+    /// Returns the memory that the process may use, which bounds the connections; `None` for any.
+    fn memory_limit_bytes(&self) -> Option<usize> {
+        None
+    }
     /// Returns the account of a new connection; `None` if the host has no budget.
     fn open_account(&self) -> Option<Arc<Account>> {
         None

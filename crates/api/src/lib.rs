@@ -20,7 +20,7 @@
 //! Files in reading order: `host`, `rpc`, `pipeline/`, `auth/`, `service/`, `audit`, `trace`,
 //! `client_id`, `budget/`, `reply`, `unary_reply`, `encode`, `error`, `status`; then `server`,
 //! `http_connection`, `grpc/`, `http_body`, `ops/`, `gateway/`, `v2/`, `metrics`, `watch_limits`,
-//! `load/`, `quotas/`.
+//! `memory_pressure`, `connection_memory`, `load/`, `quotas/`.
 
 mod address_turns;
 mod audit;
@@ -29,6 +29,7 @@ mod auth;
 mod budget;
 mod client_id;
 mod connection_info;
+mod connection_memory;
 mod encode;
 mod error;
 mod gateway;
@@ -39,6 +40,7 @@ mod http_connection;
 mod http_response;
 mod limits;
 mod load;
+mod memory_pressure;
 mod metrics;
 mod open_calls;
 mod ops;

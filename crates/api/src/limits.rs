@@ -34,12 +34,15 @@ pub struct Limits {
 pub struct ClientLimits {
     /// `--request-memory-bytes`: the budget of large reads and writes in progress.
     pub memory_bytes: Option<usize>,
-    /// The memory that the whole member may use. It bounds the requests that wait for the budget.
+    /// The memory that the whole member may use. It bounds the requests that wait for the budget,
+    /// and the connections.
     pub member_bytes: Option<usize>,
     /// `--fair-scheduling`: whether clients take turns for writes and large reads.
     pub fair_scheduling: bool,
     /// `--max-watches`.
     pub watches: Option<usize>,
+    /// Whether `member_bytes` also bounds the watches, as it does without `--max-watches`.
+    pub memory_bounds_watches: bool,
     /// `--max-watches-per-client`.
     pub watches_per_client: Option<usize>,
 }
@@ -51,6 +54,7 @@ impl Default for ClientLimits {
             member_bytes: None,
             fair_scheduling: true,
             watches: None,
+            memory_bounds_watches: true,
             watches_per_client: None,
         }
     }

@@ -15,8 +15,10 @@ use tokio::task::JoinSet;
 
 use crate::address_turns::Addresses;
 use crate::connection_info::{ConnectionInfo, ListenerKind};
+use crate::connection_memory::{ConnectionMemory, CountedConnection};
 use crate::host::Host;
 use crate::http_connection;
+use crate::memory_pressure::MemoryPressure;
 use crate::service::Services;
 
 /// Upper limit of connections that a worker has not started to serve; more are closed at once.
@@ -74,6 +76,7 @@ enum Task {
     },
     Serve {
         connection: Connection,
+        counted: CountedConnection,
         config: ListenerConfig,
     },
 }
@@ -218,16 +221,20 @@ fn start_task<H: Host>(
             let stopped = async move {
                 let _ = stop.wait_for(|stop| *stop).await;
             };
-            let mut next_worker = 0;
+            let (counts, mut next_worker) = (Arc::default(), 0);
+            let pressure = host.memory_limit_bytes().map(MemoryPressure::new);
+            let mut memory = ConnectionMemory::new(pressure, Arc::clone(&counts));
             let serve = move |connection| {
-                let task = Task::Serve { connection, config: config.clone() };
+                let counted = CountedConnection::new(&counts);
+                let task = Task::Serve { connection, counted, config: config.clone() };
                 // If the worker's inbox is full, the connection is closed.
                 let _ = workers[next_worker].try_send(task);
                 next_worker = (next_worker + 1) % workers.len();
             };
-            running.spawn(pintle_net::accept_loop(listener, stopped, serve, |_| {}));
+            let has_room = move || memory.has_room();
+            running.spawn(pintle_net::accept_loop(listener, stopped, has_room, serve, |_| {}));
         }
-        Task::Serve { connection, config } => {
+        Task::Serve { connection, mut counted, config } => {
             let Connection { stream, peer } = connection;
             let Ok(stream) = stream.onto_current_runtime() else { return };
             let local = stream.local_address();
@@ -243,6 +250,7 @@ fn start_task<H: Host>(
                     _ = stop.wait_for(|stop| *stop) => None,
                     secured = handshake => secured,
                 };
+                counted.note_start();
                 if let Some(AcceptedStream { stream, is_tls, common_name }) = secured {
                     let info = ConnectionInfo {
                         peer,

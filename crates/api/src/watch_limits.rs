@@ -1,7 +1,8 @@
-//! The limits on watches: `--max-watches` and `--max-watches-per-client`.
+//! The limits on watches: `--max-watches` or else the memory, and `--max-watches-per-client`.
 //!
 //! The guarantee: a new watch is refused exactly if the weight of its client's watches, or of all
 //! on this member, would exceed the limit; existing watches are never affected.
+//! [`MemoryPressure`] has the limit that follows from the memory.
 //!
 //! The weight stands for memory, so that long keys and idle streams cannot get around the limits.
 //! An ordinary watch weighs 1.
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::client_id::ClientId;
 use crate::limits::ClientLimits;
+use crate::memory_pressure::MemoryPressure;
 use crate::metrics::{register_counter, register_metric};
 use crate::status::{Code, Status};
 
@@ -22,11 +24,15 @@ use crate::status::{Code, Status};
 const STREAM_WEIGHT: usize = 8;
 /// A watch keeps its request in memory. It weighs 1 more for each this many bytes of that.
 const BYTES_PER_WEIGHT: usize = 256;
+/// The memory of an ordinary watch.
+const WATCH_BYTES: usize = 512;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The watches of a member, counted by client.
 pub(crate) struct WatchLimits {
     limits: ClientLimits,
+    /// `None` if the memory does not bound the watches.
+    pressure: Option<MemoryPressure>,
     counts: Mutex<Counts>,
     weight: IntGauge,
     refused: IntCounter,
@@ -68,7 +74,9 @@ impl WatchLimits {
             "The total number of watches and watch streams that were refused by a limit.",
         );
         let weight = register_metric(registry, weight);
-        Arc::new(Self { limits, counts: Mutex::default(), weight, refused })
+        let memory_limit = limits.member_bytes.filter(|_| limits.memory_bounds_watches);
+        let pressure = memory_limit.map(MemoryPressure::new);
+        Arc::new(Self { limits, pressure, counts: Mutex::default(), weight, refused })
     }
 
     /// Counts a new stream, or returns the reason why it is refused.
@@ -112,6 +120,11 @@ impl WatchLimits {
             }
             ClientLimits { watches: Some(limit), .. } if total_weight > limit => {
                 format!("this member has reached --max-watches={limit}")
+            }
+            _ if let Some(pressure) = &self.pressure
+                && pressure.stops_growth(total_weight * WATCH_BYTES, 0) =>
+            {
+                format!("this member is near its memory limit of {}", pressure.limit_text())
             }
             _ => {
                 counts.clients.insert(client.clone(), own);

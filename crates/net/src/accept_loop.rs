@@ -12,7 +12,7 @@ use crate::listener::{Connection, Listener};
 /// Connections accepted in a row before other tasks of the thread run: when a thousand clients
 /// reconnect at once, the established connections hardly notice.
 const ACCEPTS_PER_TURN: usize = 4;
-/// Pause after a failed accept (for example, too many open files).
+/// Pause after a failed accept (for example, too many open files), and while there is no room.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections until `stop` resolves, and returns its value. The listener is closed then.
@@ -21,11 +21,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// [`Security::secure`](crate::Security::secure) performs the TLS handshake and limits the number
 /// of concurrent handshakes.
 ///
-/// If accepting fails, clients wait in the backlog, and the loop tries again after a pause. The
-/// first error in a row is logged and passed to `on_failure`.
+/// If `has_room` returns false or accepting fails, clients wait in the backlog, and the loop tries
+/// again after a pause. The first error in a row is logged and passed to `on_failure`.
 pub async fn accept_loop<T>(
     listener: Listener,
     stop: impl Future<Output = T>,
+    mut has_room: impl FnMut() -> bool,
     mut serve: impl FnMut(Connection),
     mut on_failure: impl FnMut(&io::Error),
 ) -> T {
@@ -33,10 +34,16 @@ pub async fn accept_loop<T>(
     let mut accepted_connections = 0_usize;
     let mut failing = false;
     loop {
+        let next = async {
+            while !has_room() {
+                sleep(ACCEPT_PAUSE).await;
+            }
+            listener.accept().await
+        };
         let accepted = tokio::select! {
             biased;
             stopped = &mut stop => return stopped,
-            accepted = listener.accept() => accepted,
+            accepted = next => accepted,
         };
         match accepted {
             Ok(connection) => {
@@ -81,6 +88,7 @@ mod tests {
         let accepting = tokio::spawn(accept_loop(
             listener,
             stopped,
+            || true,
             move |connection| connections.send(connection.peer).expect("the test is receiving"),
             |error| panic!("accepting failed: {error}"),
         ));
@@ -111,6 +119,7 @@ mod tests {
         let peer = accept_loop(
             listener,
             stopped,
+            || true,
             |connection| {
                 let stop = stop.take().expect("one client connects");
                 stop.send(connection.peer).expect("the loop is running");

@@ -49,9 +49,15 @@ impl Server {
         let stopped = async move {
             let _ = stop.wait_for(|stop| *stop).await;
         };
-        self.shared.runtime.spawn(pintle_net::accept_loop(listener, stopped, serve, |error| {
-            tracing::warn!(%error, "failed to accept a peer's connection");
-        }));
+        self.shared.runtime.spawn(pintle_net::accept_loop(
+            listener,
+            stopped,
+            || true,
+            serve,
+            |error| {
+                tracing::warn!(%error, "failed to accept a peer's connection");
+            },
+        ));
         Ok(address)
     }
 }

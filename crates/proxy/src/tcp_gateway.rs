@@ -87,6 +87,7 @@ impl TcpProxy {
         let accepting = pintle_net::accept_loop(
             Listener::from_tcp(listener, ConnectionLimit::Clients),
             pending(),
+            || true,
             move |connection| {
                 tokio::spawn(Arc::clone(&proxy).serve(connection));
             },

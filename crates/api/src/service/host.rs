@@ -234,6 +234,10 @@ impl Host for Services {
         self.limits.clients.fair_scheduling
     }
 
+    fn memory_limit_bytes(&self) -> Option<usize> {
+        self.limits.clients.member_bytes
+    }
+
     fn open_account(&self) -> Option<Arc<Account>> {
         self.budget.as_ref().map(Budget::open_account)
     }

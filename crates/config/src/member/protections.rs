@@ -1,7 +1,7 @@
 //! The options that protect a cluster against sick disks, damaged data and runaway clients.
 
 use super::MemoryBudget;
-use crate::options::Settings;
+use crate::options::{Settings, Source};
 
 pub(super) fn of_member(settings: &Settings) -> pintle_node::Protections {
     let duration = |name| Some(settings.duration(name).to_std()).filter(|it| !it.is_zero());
@@ -26,6 +26,7 @@ pub(super) fn client_limits(
         member_bytes: memory.limit.and_then(limit),
         fair_scheduling: settings.flag("fair-scheduling"),
         watches: limit(settings.uint("max-watches")),
+        memory_bounds_watches: settings.source("max-watches") == Source::Default,
         watches_per_client: limit(settings.uint("max-watches-per-client")),
     }
 }

@@ -108,7 +108,13 @@ impl WaitingRoom {
             SocketKind::Client => &mut self.clients,
             SocketKind::Peer | SocketKind::Metrics => &mut self.peers_and_metrics,
         };
-        tasks.spawn(pintle_net::accept_loop(listener, std::future::pending::<()>(), serve, |_| {}));
+        tasks.spawn(pintle_net::accept_loop(
+            listener,
+            std::future::pending::<()>(),
+            || true,
+            serve,
+            |_| {},
+        ));
         Ok(())
     }
 

@@ -11,11 +11,11 @@ use pintle_proto::etcdserverpb::PutRequest;
 use crate::timing::TIMEOUT;
 
 /// The beginning of a command whose program reads a memory limit of 64 MiB. Nothing enforces it.
-const SMALL_CONTAINER: &str = "unshare --mount sh -c 'mount -t tmpfs none /sys/fs/cgroup && \
-                               echo 67108864 >/sys/fs/cgroup/memory.max && exec \"$@\"' sh";
+pub(crate) const SMALL_CONTAINER: &str = "unshare --mount sh -c 'mount -t tmpfs none /sys/fs/cgroup \
+    && echo 67108864 >/sys/fs/cgroup/memory.max && exec \"$@\"' sh";
 
 /// Returns a script that runs a program on the large host, through a command that sets limits.
-fn on_large_host(dir: &Path, limits: &str, program: &Path) -> Server {
+pub(crate) fn on_large_host(dir: &Path, limits: &str, program: &Path) -> Server {
     let script = format!(
         "#!/bin/sh\nexec {limits} env LD_PRELOAD='{}' GOMAXPROCS=192 '{}' \"$@\"\n",
         dir.join("cores.so").display(),
@@ -36,7 +36,7 @@ fn on_large_host(dir: &Path, limits: &str, program: &Path) -> Server {
     Server { name: "pintle", path: dir.join("run") }
 }
 
-fn status_field(pid: u32, name: &str) -> Option<u64> {
+pub(crate) fn status_field(pid: u32, name: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }

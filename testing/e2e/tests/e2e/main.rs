@@ -19,6 +19,7 @@ mod downgrade;
 mod election;
 mod etcd_tools;
 mod first_day;
+mod floods;
 mod gateway;
 mod grpc_proxy;
 mod guides;
