@@ -14,7 +14,7 @@
 //!
 //! Files in reading order: `table`, `value`, `feature_gates`, `finding`, `settings`,
 //! `command_line`, `environment`, `yaml`, `config_file`, `tls_info_keys`, `removed`,
-//! `old_settings`, `advice`, `help`.
+//! `old_settings`, `mentions`, `advice`, `help`.
 
 pub mod advice;
 pub mod command_line;
@@ -23,6 +23,7 @@ pub mod environment;
 pub mod feature_gates;
 mod finding;
 pub mod help;
+pub(crate) mod mentions;
 pub(crate) mod old_settings;
 mod removed;
 mod secrets;

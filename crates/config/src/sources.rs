@@ -6,7 +6,7 @@ use std::ffi::{OsStr, OsString};
 use pintle_goformat::os_error_text;
 
 use crate::options::environment::{self, Notice};
-use crate::options::{Finding, Settings, config_file, loggable, old_settings};
+use crate::options::{Finding, Settings, config_file, loggable, mentions, old_settings};
 use crate::{log_options, member};
 
 /// Some tools that load variables from a file keep its quotes and carriage returns in the values.
@@ -32,11 +32,14 @@ impl Sources {
         };
         if path.is_empty() {
             let (notices, conflicts) = environment::apply(&mut flags, variables);
+            flags.mentions = mentions::of_variables(variables, false);
             old_settings::apply(&mut flags, problems);
             return Sources { settings: flags, notices, conflicts };
         }
         let mut settings = read_file(&path);
         let notices = add_max_cluster_version(&mut settings, &flags, variables);
+        settings.mentions.extend(mentions::of_flags(&flags));
+        settings.mentions.extend(mentions::of_variables(variables, true));
         settings.problems.splice(0..0, flags.problems);
         settings.path = Some(path);
         old_settings::apply(&mut settings, problems);

@@ -2,6 +2,8 @@
 //!
 //! etcd stops at the first error. Here all errors are reported, in the same order.
 
+mod dropped_protections;
+
 use pintle_goformat::GoDuration;
 use pintle_net::{check_advertised, check_bindable};
 
@@ -173,6 +175,10 @@ pub fn check(settings: &Settings) -> CheckResult {
     }
     if result.problems.is_empty() || settings.path.is_none() {
         result.warnings.extend(deprecated(settings));
+    }
+    // An option with an invalid value has its default, and would look like a dropped one.
+    if settings.problems.is_empty() {
+        result.problems.extend(dropped_protections::problems(settings));
     }
     // These also follow an error, which may name the successor of the option that the user wrote.
     result.warnings.extend(settings.old.iter().map(|old| Warning {

@@ -107,7 +107,7 @@ impl Replacement {
 
 /// Formats an option and value as written on the command line, in the environment or in a config
 /// file.
-pub(super) fn setting_text(row: &OptionRow, value: Option<&str>, source: Source) -> String {
+pub(crate) fn setting_text(row: &OptionRow, value: Option<&str>, source: Source) -> String {
     let value = value.map(|value| loggable(row.name, value));
     match (source, value.as_deref()) {
         (Source::Environment, value) => format!("{}={}", row.variable(), value.unwrap_or_default()),

@@ -16,7 +16,7 @@ use super::removed::Replacement;
 use super::yaml::YamlDocument;
 use super::{
     ClientCertSettings, FileKey, Finding, Group, OPTIONS, OptionRow, Settings, Source, Value,
-    ValueKind, advice,
+    ValueKind, advice, mentions,
 };
 
 /// Reads the contents of a config file.
@@ -118,6 +118,7 @@ pub fn parse(text: &str) -> Settings {
     settings.old =
         document.locations.keys().filter_map(|key| old_setting(&document, key)).collect();
     settings.ignored = ignored_keys(&document, &settings.old);
+    settings.mentions = mentions::of_keys(&document.written);
     apply_file_defaults(&mut settings);
     settings
 }
@@ -137,11 +138,17 @@ fn old_setting(document: &YamlDocument, key: &str) -> Option<OldSetting> {
     Some(old)
 }
 
-/// Returns the keys that have a value but no option, sorted by line.
-fn ignored_keys(document: &YamlDocument, old: &[OldSetting]) -> Vec<Finding> {
+/// Returns the keys of all options, with dots between those of nested objects.
+pub(super) fn known_keys() -> Vec<String> {
     let mut known: Vec<String> = OPTIONS.iter().filter_map(OptionRow::key).collect();
     known.extend(OPTIONS.iter().filter_map(OptionRow::former_name));
     known.extend(CLIENT_CERT_KEYS.map(|key| format!("{CLIENT_TLS}.{key}")));
+    known
+}
+
+/// Returns the keys that have a value but no option, sorted by line.
+fn ignored_keys(document: &YamlDocument, old: &[OldSetting]) -> Vec<Finding> {
+    let mut known = known_keys();
     known.extend(old.iter().map(|old| old.name.clone()));
     let mut findings = Vec::new();
     for (key, location) in &document.locations {

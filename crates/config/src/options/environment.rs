@@ -103,7 +103,7 @@ fn set_from_variable(
 
 /// Returns the option that a variable is probably meant for, ignoring letter case and a byte-order
 /// mark, which the first variable of a file may start with.
-fn option_name(key: &str) -> Option<String> {
+pub(super) fn option_name(key: &str) -> Option<String> {
     let key = advice::trim_quotes(key).to_ascii_lowercase();
     Some(key.strip_prefix("etcd_")?.replace('_', "-"))
 }

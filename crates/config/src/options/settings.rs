@@ -7,6 +7,7 @@ use pintle_goformat::{GoDuration, quoted};
 use pintle_net::Url;
 
 use super::feature_gates::FeatureGates;
+use super::mentions::Mention;
 use super::old_settings::OldSetting;
 use super::{Finding, OPTIONS, OptionRow, Value, advice, find};
 
@@ -39,6 +40,8 @@ pub struct Settings {
     pub ignored: Vec<Finding>,
     /// Accepted options of older versions of etcd; flags come before variables.
     pub old: Vec<OldSetting>,
+    /// The options that the sources ask for, also in ways that have no effect.
+    pub(crate) mentions: Vec<Mention>,
     /// Options with an invalid value; they have their default.
     invalid: BTreeSet<&'static str>,
     /// Lines of options in the config file.
@@ -68,6 +71,7 @@ impl Settings {
             problems: Vec::new(),
             ignored: Vec::new(),
             old: Vec::new(),
+            mentions: Vec::new(),
             invalid: BTreeSet::new(),
             lines: BTreeMap::new(),
             check_only: false,
@@ -93,6 +97,7 @@ impl Settings {
         let problem = match find(name) {
             Some(_) if name == "config-file" => Finding::new("a config file must be read first"),
             Some(row) => {
+                self.mentions.retain(|mention| mention.option != row.name);
                 let Err(reason) = self.set(row, given, Source::Flag) else { return };
                 let text = format!("invalid value {} for {name}: {reason}", quoted(given));
                 return self.reject(row, Finding::new(text));

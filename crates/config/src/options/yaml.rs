@@ -16,6 +16,19 @@ pub(super) struct YamlDocument {
     pub(super) values: Map<String, Json>,
     /// By key in lower case, with dots between the keys of nested objects.
     pub(super) locations: BTreeMap<String, KeyLocation>,
+    /// All keys in the order of the file, also repeated ones and those of later documents.
+    pub(super) written: Vec<WrittenKey>,
+}
+
+/// A key as it stands in the file.
+#[derive(Debug)]
+pub(super) struct WrittenKey {
+    /// The keys of the objects around it, and its own.
+    pub(super) path: Vec<String>,
+    pub(super) line: u64,
+    /// Its value, or the items of its list. An object or a missing value has none.
+    pub(super) values: Vec<String>,
+    pub(super) is_in_first_document: bool,
 }
 
 /// The line of a key, and its value.
@@ -40,6 +53,9 @@ impl YamlDocument {
                 Finding::new(format!("error converting YAML to JSON: yaml: {error}")).at_line(line)
             })?;
         let mut document = YamlDocument::default();
+        for (number, root) in documents.iter().enumerate() {
+            document.record_keys(root, &[], number == 0);
+        }
         let Some(root) = documents.into_iter().next() else { return Ok(document) };
         let line = root.line;
         match document.convert(root, text, "")? {
@@ -56,6 +72,21 @@ impl YamlDocument {
             }
         }
         Ok(document)
+    }
+
+    fn record_keys(&mut self, node: &YamlNode, path: &[String], is_in_first_document: bool) {
+        let YamlValue::Map(entries) = &node.value else { return };
+        for (key, value) in entries {
+            let path = [path, std::slice::from_ref(&key.value)].concat();
+            let (line, values) = (key.referenced.line(), value.value.texts());
+            self.written.push(WrittenKey {
+                path: path.clone(),
+                line,
+                values,
+                is_in_first_document,
+            });
+            self.record_keys(value, &path, is_in_first_document);
+        }
     }
 
     /// Converts a node to JSON and records the locations of its keys.
@@ -163,6 +194,20 @@ enum YamlValue {
     LargeInteger,
     List(Vec<YamlNode>),
     Map(Vec<(Spanned<String>, YamlNode)>),
+}
+
+impl YamlValue {
+    /// Returns the strings, booleans and integers of a scalar or a list.
+    fn texts(&self) -> Vec<String> {
+        match self {
+            Self::Scalar(Json::String(text)) => vec![text.clone()],
+            Self::Scalar(Json::Null) | Self::Float(_) | Self::LargeInteger | Self::Map(_) => {
+                Vec::new()
+            }
+            Self::Scalar(other) => vec![other.to_string()],
+            Self::List(items) => items.iter().flat_map(|item| item.value.texts()).collect(),
+        }
+    }
 }
 
 impl<'de> Deserialize<'de> for YamlNode {

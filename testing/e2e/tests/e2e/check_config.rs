@@ -1,11 +1,11 @@
-//! `--check-config` refuses the files with which a member does not start.
+//! `--check-config` refuses the files and the settings with which a member does not start.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use pintle_config::options::{OPTIONS, ValueKind};
-use pintle_e2e::{CertificateAuthority, Server, TempDir};
+use pintle_e2e::{CertificateAuthority, Member, Server, TempDir};
 
 const CLIENT_TLS: &str = "--listen-client-urls=https://127.0.0.1:0 --cert-file=own.crt \
     --key-file=own.key --client-cert-file=own.crt --client-key-file=own.key";
@@ -102,4 +102,24 @@ fn the_check_creates_no_file() {
     let output = run(dir.path(), flags);
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(!dir.join("data").exists() && !dir.join("log").exists());
+}
+
+#[test]
+fn the_checks_and_the_start_refuse_a_dropped_protection() {
+    let dir = files();
+    let flags = "--listen-client-urls=https://127.0.0.1:0 --auto-tls --trusted-ca-file=ca.crt";
+    assert_both_refuse(dir.path(), flags, "--auto-tls checks no certificates");
+    fs::write(dir.join("config"), "name: m\n").unwrap();
+    assert_both_refuse(dir.path(), "--config-file=config --audit-log=log", "asks for an audit log");
+
+    let variables = "ETCD_LISTEN_PEER_URLS=https://127.0.0.1:0\nETCD_PEER_CERT_FILE=own.crt\n\
+        ETCD_PEER_KEY_FILE=own.key\nETCD_PEER_CA_FILE=ca.crt\n";
+    fs::write(dir.join("variables"), variables).unwrap();
+    let member = Member::start(&Server::pintle(), &dir.join("member"), &[]).unwrap();
+    let mut command = Command::new(Server::pintle().path);
+    command.current_dir(dir.path()).args(["--endpoints", &member.endpoint()]);
+    command.args(["takeover", "check", "--flags-from=variables"]);
+    let output = pintle_e2e::run(&mut command, "", dir.path()).unwrap();
+    let is_refused = output.code != 0 && output.stdout.contains("refused: ETCD_PEER_CA_FILE asks");
+    assert!(is_refused, "{output:?}");
 }

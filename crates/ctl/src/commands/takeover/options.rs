@@ -55,7 +55,7 @@ fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
     }
     let mut server = server_command()?;
     server.args(arguments).current_dir(dir.join("cwd"));
-    for variable in split_at_zeros(&variables).filter(|it| it.starts_with(b"ETCD_")) {
+    for variable in split_at_zeros(&variables).filter(|it| is_of_server(it)) {
         let mut parts = variable.splitn(2, |byte| *byte == b'=').map(OsStr::from_bytes);
         server.envs(parts.next().zip(parts.next()));
     }
@@ -73,6 +73,12 @@ fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
 fn is_server(program: &str) -> bool {
     let name = program.rsplit('/').next().unwrap_or_default();
     name.contains("etcd") || name.contains("pintle")
+}
+
+/// Returns whether the server looks at a variable. It also reports one in the wrong letter case.
+fn is_of_server(variable: &[u8]) -> bool {
+    let name = variable.trim_prefix("\u{feff}".as_bytes());
+    name.get(..5).is_some_and(|prefix| prefix.eq_ignore_ascii_case(b"ETCD_"))
 }
 
 fn split_at_zeros(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -151,7 +157,7 @@ fn server_command() -> io::Result<Command> {
     let mut server = Command::new(std::env::current_exe()?);
     server.arg0("pintle").arg("--check-config");
     for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"ETCD_") {
+        if is_of_server(name.as_encoded_bytes()) {
             server.env_remove(name);
         }
     }
