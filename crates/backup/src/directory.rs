@@ -111,6 +111,10 @@ impl Target for Directory {
         self.visit_files(directory.to_owned(), start, visit).map(drop)
     }
 
+    fn lacks_directory(&self, directory: &str) -> bool {
+        !self.disk.exists(&self.path.join(directory)).unwrap_or(false)
+    }
+
     fn delete(&self, names: &[String]) -> io::Result<()> {
         for name in names {
             match self.disk.remove_file(&self.path.join(name)) {

@@ -25,6 +25,12 @@ pub enum Error {
     /// None of the keys is the one with which an object was encrypted.
     #[error("the object {0} is encrypted with a key that is not in --backup-key-file")]
     UnknownKey(String),
+    /// A member without a key has found the newest base encrypted.
+    #[error(
+        "the newest base {0} is encrypted, so this member uploads nothing without a key: set \
+         --backup-key-file, or use another --backup-url for unencrypted backups"
+    )]
+    Encrypted(String),
     /// A later release has written an object.
     #[error("the object {name} has the format {format}: use a newer version of pintle")]
     NewerFormat { name: String, format: u8 },

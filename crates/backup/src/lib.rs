@@ -7,6 +7,7 @@
 //!    nearest points. It never chooses between two histories: it takes the owner's, or asks.
 //! 2. A member reports a healthy backup only if a plain restore would take its cluster's data.
 //! 3. Only an undisputed owner is pruned, and only its own members prune it.
+//! 4. A member without a key uploads nothing to a target whose newest base is encrypted.
 //!
 //! ```text
 //!   apply --> Buffer --> Shipper --> Store --> Target
@@ -26,14 +27,15 @@
 //!
 //! Files in reading order: `names`, `target`, `directory`, `keys`, `object`, `store`, `segment`,
 //! `manifest`; `listing`, `catalog`, `history`, `facts`, `comparison`, `owner`; `secrets`,
-//! `buffer`, `identity`, `shipper`, `uploader`; `routes`, `plan`, `times`, `replay`, `restore`,
-//! `candidate`, `newest`, `verify`, `prune`.
+//! `buffer`, `identity`, `encryption`, `shipper`, `uploader`; `routes`, `plan`, `times`, `replay`,
+//! `restore`, `candidate`, `newest`, `verify`, `prune`.
 
 mod buffer;
 mod candidate;
 mod catalog;
 mod comparison;
 mod directory;
+mod encryption;
 mod error;
 mod facts;
 mod history;

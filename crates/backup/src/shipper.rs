@@ -133,6 +133,8 @@ pub struct Shipper {
     refused_since: Option<Duration>,
     /// The end of the last step or listing, if the next run waits for the member since then.
     waits_since: Option<Duration>,
+    /// The encrypted base that keeps the next run from beginning, and the time of the next look.
+    encrypted_base: Option<(String, Duration)>,
 }
 
 /// The steps before the next run, in their order.
@@ -152,6 +154,17 @@ struct CaughtUp {
     catalog: Option<Catalog>,
     time: UnixMillis,
     applied: u64,
+}
+
+/// The result of looking for an encrypted base, which a run without a key needs for its uploads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Clearance {
+    /// The run must look before its next upload.
+    Due,
+    Given,
+    /// The target has denied the listing. If it refuses an upload too, the credentials may just be
+    /// invalid for a while.
+    Assumed,
 }
 
 #[derive(Debug)]
@@ -174,6 +187,7 @@ struct Run {
     merger: Merger,
     inventory: Inventory,
     has_ended: bool,
+    clearance: Clearance,
     base: Option<BaseUpload>,
     /// The newest base that was begun, and the first and the newest complete one.
     begun: Position,
@@ -199,6 +213,7 @@ impl Shipper {
             pause_after_short_run: Duration::ZERO,
             refused_since: None,
             waits_since: None,
+            encrypted_base: None,
         }
     }
 
@@ -215,6 +230,9 @@ impl Shipper {
         let begun = if self.run.is_none() { self.begin_run(member)? } else { self.run.take() };
         let Some(mut run) = begun else { return Ok(POLL_INTERVAL) };
         let stepped = self.step_run(&mut run, member);
+        if stepped.is_err() && run.clearance == Clearance::Assumed {
+            run.clearance = Clearance::Due;
+        }
         self.status.shipped = run.newest_point().or(self.status.shipped);
         let logged_index = run.log_end.map_or(run.first_index - 1, |end| end.index);
         self.status.logged_index = run.complete.map(|_| logged_index).or(self.status.logged_index);
@@ -225,7 +243,8 @@ impl Shipper {
         }
         let (now, is_refused) = (self.buffer.now(), stepped.as_ref().is_err_and(is_refusal));
         self.refused_since = is_refused.then(|| self.refused_since.unwrap_or(now));
-        if self.refused_since.take_if(|since| now >= *since + MAX_REFUSAL_TIME).is_some() {
+        let is_given_up = self.refused_since.take_if(|since| now >= *since + MAX_REFUSAL_TIME);
+        if is_given_up.is_some() || matches!(stepped, Err(Error::Encrypted(_))) {
             self.buffer.end_run();
             // The next run counts a gap unless it can go on from here.
             self.status.logged_index.inspect(|index| self.buffer.note_uploaded(*index));
@@ -278,8 +297,12 @@ impl Shipper {
             self.preparation = match std::mem::replace(&mut self.preparation, Preparation::Wait) {
                 Preparation::Wait if member.is_up_to_date() => Preparation::List,
                 Preparation::Wait => return Ok(None),
-                Preparation::List => match Catalog::read_logs_of(&self.store, |_| false) {
+                Preparation::List => match self.list_for_uploads() {
                     Ok(catalog) => Preparation::CatchUp(Some(catalog)),
+                    Err(error @ Error::Encrypted(_)) => {
+                        self.preparation = Preparation::List;
+                        return Err(error);
+                    }
                     // Uploads must not depend on the right to list.
                     Err(error) if is_refusal(&error) => Preparation::CatchUp(None),
                     Err(error) => {
@@ -310,6 +333,38 @@ impl Shipper {
                 }
             }
         }
+    }
+
+    /// Lists the target, and fails if uploads would be readable beside an encrypted base. Listings
+    /// of buckets cost money, so that error is repeated for a while.
+    fn list_for_uploads(&mut self) -> Result<Catalog, Error> {
+        let now = self.buffer.now();
+        if let Some((base, _)) = self.encrypted_base.as_ref().filter(|(_, due)| now < *due) {
+            return Err(Error::Encrypted(base.clone()));
+        }
+        let catalog = Catalog::read_logs_of(&self.store, |_| false)?;
+        let checked = catalog.check_encryption(&self.store);
+        if let Err(Error::Encrypted(base)) = &checked {
+            self.encrypted_base = Some((base.clone(), now + self.options.search_interval));
+        }
+        checked.map(|()| catalog)
+    }
+
+    /// Fails unless the run may upload what it has ready. Without a key, it waits for a target that
+    /// does not answer, and looks again at one that a mount has replaced.
+    fn check_clearance(&mut self, run: &mut Run) -> Result<(), Error> {
+        let has_uploads = run.unsent.is_some() || run.base.is_some() || !run.notes.is_empty();
+        if self.store.has_key() || !has_uploads {
+            return Ok(());
+        }
+        if run.clearance == Clearance::Due || self.store.lacks_run(run.id) {
+            run.clearance = match self.list_for_uploads() {
+                Ok(_) => Clearance::Given,
+                Err(error) if is_refusal(&error) => Clearance::Assumed,
+                Err(error) => return Err(error),
+            };
+        }
+        Ok(())
     }
 
     /// Checks at once that the target still has the base that was just uploaded. A volume may have
@@ -358,6 +413,7 @@ impl Shipper {
             merger: Merger::new(self.options.merging, self.options.object_bytes.get() as usize),
             inventory: Inventory::new(self.options.search_interval),
             has_ended: false,
+            clearance: if caught_up.catalog.is_some() { Clearance::Given } else { Clearance::Due },
             base: None,
             begun: Position::default(),
             complete: None,
@@ -444,6 +500,7 @@ impl Shipper {
             // The spool has no room, so the disk may have none for a db file that keeps growing.
             run.base_due = now;
         }
+        self.check_clearance(run)?;
         while let Some(note) = run.notes.last() {
             self.store.put(note)?;
             run.notes.pop();
@@ -484,6 +541,8 @@ impl Shipper {
         {
             let time = self.buffer.time_of_base(image.applied().index);
             self.begin_base(run, image, time);
+            // It would hide an encrypted base that has arrived since the last one.
+            run.clearance = Clearance::Due;
             return Ok(Duration::ZERO);
         }
         Ok(run.log_due.saturating_sub(self.buffer.now()).min(POLL_INTERVAL))

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use crate::facts::Fact;
+use crate::names::ROOT;
 use crate::segment::MergedSegment;
 use crate::{Error, Keys, RunId, Target, Visitor, object};
 
@@ -55,6 +56,15 @@ impl Store {
     /// Returns the same target with other keys.
     pub fn with_keys(&self, keys: Keys) -> Self {
         Self { keys, ..self.clone() }
+    }
+
+    pub(crate) fn has_key(&self) -> bool {
+        self.keys.first().is_some()
+    }
+
+    /// Returns whether the objects of a run are known to be missing. It sends no request.
+    pub(crate) fn lacks_run(&self, run: RunId) -> bool {
+        self.target.lacks_directory(&format!("{ROOT}/{run}"))
     }
 
     /// Ends the calls of all threads, as far as the target can.

@@ -15,6 +15,11 @@ pub trait Target: Send + Sync + std::fmt::Debug {
     fn list(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()>;
     /// Deletes objects, about in their order. Missing ones are no error.
     fn delete(&self, names: &[String]) -> io::Result<()>;
+    /// Returns whether a directory is known to be missing, if asking costs no request. A mount can
+    /// replace all objects between two uploads, without an error.
+    fn lacks_directory(&self, _directory: &str) -> bool {
+        false
+    }
     /// Makes the calls of all threads fail soon, now and from now on, if the target can.
     fn cancel(&self) {}
 }

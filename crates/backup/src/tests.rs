@@ -19,6 +19,7 @@ use pintle_state::{Image, SnapshotInfo, State};
 use super::*;
 
 mod bad_days;
+mod encryption;
 mod merges;
 mod newest;
 mod odd_stores;

@@ -72,6 +72,8 @@ struct Signals {
     is_stopping: bool,
     /// Whether the current run is in the wrong history.
     needs_new_run: bool,
+    /// Whether the current run has no key, and another member has begun to encrypt.
+    has_found_encryption: bool,
     /// The current run once it has a base, and the size of the db file in its last one.
     last_base: Option<(RunId, u64)>,
     /// The index that a listing of that run must reach.

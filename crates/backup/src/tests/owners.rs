@@ -397,7 +397,7 @@ fn a_backup_on_request_does_not_hide_that_a_member_lacks_the_key_of_the_log() {
     place.store = without_key.with_keys(Keys::parse(&[b'1'; 64]).unwrap());
     let mut cluster = place.start(1, 1);
     cluster.work(1);
-    place.store = without_key;
+    place.store = without_key.with_keys(Keys::parse(&[b'2'; 64]).unwrap());
     place.upload_base(&mut cluster, None);
     let checked = place.catalog().check_newest_base(&place.store, 1);
     assert!(matches!(checked, Err(Error::UnknownKey(_))), "{checked:?}");

@@ -25,6 +25,11 @@ pub(super) fn check(target: &Target, runtime: &Runtime) -> Result<(TargetStatus,
     let Signals { last_base, listable_index, .. } = target.pause(Duration::ZERO);
     let run = last_base.map(|(run, _)| run);
     let checked = Catalog::read_logs_of(store, |_| false).and_then(|catalog| {
+        if run.is_some()
+            && matches!(catalog.check_encryption(&target.store), Err(Error::Encrypted(_)))
+        {
+            target.signal(|signals| signals.has_found_encryption = true);
+        }
         let uploader =
             Uploader { store, catalog: &catalog, identity: &identity, run, listable_index };
         let status = uploader.check(&mut Member::new(&target.node, runtime))?;

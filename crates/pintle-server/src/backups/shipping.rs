@@ -51,6 +51,11 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
     let (mut turn, mut pause) = (None::<Turn<'_>>, Duration::ZERO);
     while !target.pause(pause).is_stopping {
         follow_reported_history(target, runtime);
+        if target.pause(Duration::ZERO).has_found_encryption {
+            target.signal(|signals| signals.has_found_encryption = false);
+            // It ends without its last entries. The next turn reports the reason.
+            turn = None;
+        }
         if supervisor.take_new_run(target.id) || target.pause(Duration::ZERO).needs_new_run {
             target.signal(|signals| signals.needs_new_run = false);
             turn.take().iter_mut().for_each(|turn| turn.flush(&clock));

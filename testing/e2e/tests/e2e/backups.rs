@@ -3,6 +3,7 @@
 mod bad_proxy;
 mod buckets;
 mod directory;
+mod encryption;
 mod guide;
 mod initial;
 mod on_request;
