@@ -91,7 +91,8 @@ impl Passwords {
         Ok(hashed.format_for_version(Version::TwoA))
     }
 
-    /// Returns whether the password matches the hash.
+    /// Returns whether the password matches the hash. The empty password matches none: a user has
+    /// it because a variable was not set, or in order to log in only by certificate.
     pub(crate) async fn verify(
         &self,
         username: &str,
@@ -99,6 +100,14 @@ impl Passwords {
         revision: u64,
         password: &str,
     ) -> Result<bool, Status> {
+        if is_empty_for_bcrypt(password) {
+            tracing::warn!(
+                user = username,
+                remedy = "set a password with `pintle user passwd`, or log in by certificate",
+                "refused a login with an empty password"
+            );
+            return Ok(false);
+        }
         let tag = self.tag(username, &hash, revision, password);
         if self.verified.contains(&tag) {
             return Ok(true);
@@ -144,6 +153,12 @@ impl Passwords {
         }
         mac.finalize().into_bytes().into()
     }
+}
+
+/// Returns whether a password has the hash of the empty one. bcrypt appends a zero byte and repeats
+/// the result up to its limit, so any number of zero bytes is the same as none.
+fn is_empty_for_bcrypt(password: &str) -> bool {
+    password.bytes().take(PASSWORD_LIMIT_BYTES).all(|byte| byte == 0)
 }
 
 /// The tags of verified passwords, with their expiry.
@@ -219,6 +234,16 @@ mod tests {
             ["", "x", "$2a$04$", "$2a$99$0123456789012345678901234567890123456789012345678"]
         {
             assert_eq!(passwords.verify("u", invalid.into(), 1, PASSWORD).await, Ok(false));
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_matches_the_hash_of_the_empty_password() {
+        let passwords = passwords();
+        let hash = passwords.hash_as_text(String::new()).await.expect("it can be hashed");
+        for password in ["", "\0", &("\0".repeat(72) + "x")] {
+            assert!(bcrypt::verify(password, &hash).expect("a bcrypt hash"), "{password:?}");
+            assert_eq!(passwords.verify("u", hash.clone().into(), 1, password).await, Ok(false));
         }
     }
 
