@@ -6,10 +6,12 @@
 //!
 //! Writes are refused before they are proposed, so the log has only ordinary entries.
 //!
-//! Files in reading order: `rules`, `cost`, `ledger`, this one, `spare`, `store_check`, `survey`.
+//! Files in reading order: `rules`, `cost`, `ledger`, this one, `spare`, `store_check`, `survey`,
+//! `metrics`.
 
 mod cost;
 mod ledger;
+mod metrics;
 mod rules;
 mod spare;
 mod store_check;

@@ -27,6 +27,8 @@ pub(super) struct Ledger {
     in_flight: Usage,
     /// The reserved costs of writes whose results are unknown.
     pub(super) abandoned: HashMap<AccountId, Usage>,
+    /// The refused and the tolerated writes since the last survey, by the pattern of their rule.
+    pub(super) excess_writes: HashMap<Bytes, [u64; 2]>,
 }
 
 #[derive(Debug, Default)]
@@ -115,17 +117,29 @@ impl Ledger {
             let Some(excess) = cost.find_excess(used + account.in_flight) else {
                 continue;
             };
+            self.count_excess_write(cost);
             if cost.limits.is_enforced {
-                account.refused += 1;
                 return Err(format!(
                     "pintle: quota of prefix {} exceeded: {excess}",
                     quoted(&cost.prefix)
                 ));
             }
-            account.tolerated += 1;
         }
         self.add_in_flight(costs);
         Ok(())
+    }
+
+    /// Counts a write beyond a limit, for its prefix and for its rule.
+    fn count_excess_write(&mut self, cost: &Cost) {
+        let is_enforced = cost.limits.is_enforced;
+        let (refused, tolerated) = (u64::from(is_enforced), u64::from(!is_enforced));
+        let account = self.account(&cost.account_id());
+        account.refused += refused;
+        account.tolerated += tolerated;
+        if let Some(pattern) = self.rules.pattern_of(&cost.prefix, is_enforced) {
+            let counts = self.excess_writes.entry(pattern.clone()).or_default();
+            *counts = [counts[0] + refused, counts[1] + tolerated];
+        }
     }
 
     /// Ends the reservation of a write that has been applied, or never will be.

@@ -87,6 +87,8 @@ const MAX_PATTERN_BYTES: usize = 1024;
 pub struct QuotaRules {
     /// The rule whose pattern ends here.
     limits: Option<QuotaLimits>,
+    /// The pattern of that rule.
+    pattern: Bytes,
     /// Sorted by the byte.
     after_byte: Vec<(u8, QuotaRules)>,
     /// The rules that go on with `*/`.
@@ -110,6 +112,7 @@ impl QuotaRules {
                 _ => name.bytes().fold(node, Self::get_or_insert),
             };
         }
+        node.pattern = Bytes::copy_from_slice(pattern.as_bytes());
         node.limits.replace(limits).map_or(Ok(()), |_| Err(QuotaRuleError::Repeated))
     }
 
@@ -143,6 +146,21 @@ impl QuotaRules {
             node = next;
         }
         best
+    }
+
+    /// Returns the pattern of the rule that [`Self::find`] gives for exactly this prefix.
+    pub(super) fn pattern_of(&self, prefix: &[u8], only_enforced: bool) -> Option<&Bytes> {
+        let (mut node, mut best) = (self, None);
+        for (at, byte) in prefix.iter().enumerate() {
+            let by_name = node.after_name.as_ref().and_then(|rules| {
+                rules.pattern_of(&prefix[end_of_name(prefix, at)?..], only_enforced)
+            });
+            best = by_name.or(best);
+            let next = node.after_byte.iter().find(|it| it.0 == *byte);
+            let Some((_, next)) = next else { return best };
+            node = next;
+        }
+        node.rule(only_enforced).map(|_| &node.pattern).or(best)
     }
 
     fn rule(&self, only_enforced: bool) -> Option<QuotaLimits> {
@@ -269,6 +287,8 @@ mod tests {
         ] {
             let (len, limits) = rules.find(key.as_bytes(), false).unwrap();
             assert_eq!((&key[..len], limits.keys), (prefix, Some(rule)));
+            let pattern = rules.pattern_of(prefix.as_bytes(), false).unwrap();
+            assert_eq!(pattern, PATTERNS[rule as usize].0);
         }
         let within = rules.prefixes(b"/r/le", false, &mut |_| vec!["/r/left/".into()]);
         assert_eq!(within, ["/r/le", "/r/leases/", "/r/left/", "/r/left/big/"]);

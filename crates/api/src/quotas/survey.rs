@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pintle_mvcc::{Reader, Usage};
+use pintle_node::Node;
 use pintle_proto::pintlepb::{PrefixQuota, QuotasResponse};
-use prometheus::{GaugeVec, IntCounterVec, IntGauge, Opts, Registry};
+use prometheus::IntGauge;
 use tokio::time::Instant;
 
 use super::cost::AccountId;
-use super::ledger::{measure_each, quoted};
+use super::ledger::measure_each;
+use super::metrics::{PrefixMetrics, REPORTED_PREFIXES, label};
 use super::spare::spare_bytes;
 use super::{QuotaRules, Quotas, usage_message};
-use crate::metrics::{register_counters, register_metric};
+use crate::metrics::register_metric;
 
-/// The number of the fullest prefixes that have metrics.
-const REPORTED_PREFIXES: usize = 200;
 /// The number of accounts from which on idle ones are dropped.
 const KEPT_ACCOUNTS: usize = 10_000;
 /// A write may still need a measurement for this long.
@@ -27,20 +27,6 @@ const WARNING_PERCENT: u64 = 80;
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// The pause between two surveys is at least this long, and twenty times as long as one takes.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
-
-const GAUGES: [(&str, &str); 7] = [
-    ("used_bytes", "The size of the keys and values of a prefix."),
-    ("limit_bytes", "The limit of the size of a prefix."),
-    ("used_keys", "The number of keys of a prefix."),
-    ("limit_keys", "The limit of the number of keys of a prefix."),
-    ("used_history_bytes", "The size of the old versions of a prefix."),
-    ("limit_history_bytes", "The limit of the size of the old versions of a prefix."),
-    ("used_ratio", "The highest share of its limits that a prefix uses."),
-];
-const COUNTERS: [(&str, &str); 2] = [
-    ("refused_total", "The number of writes that were refused for the quota of a prefix."),
-    ("tolerated_total", "The number of writes beyond a quota that is not enforced."),
-];
 
 impl Quotas {
     /// Returns the survey with the store's spare space.
@@ -74,11 +60,14 @@ impl Quotas {
 
     /// Keeps the metrics current, and warns of full prefixes.
     pub(super) async fn report(&self) -> ! {
-        let mut report = Report::new(self.node.metrics_registry());
+        let mut report = Report::new(&self.node);
         loop {
             let begun = Instant::now();
             if let Ok(survey) = self.survey().await {
                 report.warn_of_sum(&survey, self.node.status().response().db_size_quota);
+                let rules = Arc::clone(&self.ledger().rules);
+                let excess_writes = std::mem::take(&mut self.ledger().excess_writes);
+                report.metrics.update_rules(&survey, &rules, excess_writes);
                 report.update(survey);
             }
             self.drop_idle_accounts(&report);
@@ -116,15 +105,9 @@ fn measure_all(store: &Reader, rules: &QuotaRules) -> Vec<PrefixQuota> {
     quotas
 }
 
-fn label(prefix: &[u8]) -> String {
-    let text = quoted(prefix);
-    text[1..text.len() - 1].to_owned()
-}
-
 /// The metrics, and the warnings that were logged.
 struct Report {
-    gauges: [GaugeVec; 7],
-    counters: [IntCounterVec; 2],
+    metrics: PrefixMetrics,
     is_file_valid: IntGauge,
     /// The labels that have metrics, each with the times of its two kinds of warnings.
     warnings: HashMap<String, [Option<Instant>; 2]>,
@@ -133,15 +116,12 @@ struct Report {
 }
 
 impl Report {
-    fn new(registry: &Registry) -> Self {
-        let name = |end| format!("pintle_prefix_{end}");
-        let gauge = |(end, help)| GaugeVec::new(Opts::new(name(end), help), &["prefix"]);
+    fn new(node: &Node) -> Self {
+        let registry = node.metrics_registry();
         let is_valid =
             IntGauge::new("pintle_quota_file_valid", "Whether --quota-file can be used.");
         Self {
-            gauges: GAUGES.map(|row| register_metric(registry, gauge(row))),
-            counters: COUNTERS
-                .map(|(end, help)| register_counters(registry, &name(end), help, &["prefix"])),
+            metrics: PrefixMetrics::new(node),
             is_file_valid: register_metric(registry, is_valid.inspect(|gauge| gauge.set(1))),
             warnings: HashMap::new(),
             oversized_rules: String::new(),
@@ -150,19 +130,20 @@ impl Report {
 
     fn update(&mut self, survey: QuotasResponse) {
         self.is_file_valid.set((!survey.outdated).into());
+        let series = &self.metrics.by_prefix;
         let mut previous = std::mem::take(&mut self.warnings);
         for quota in survey.quotas.iter().take(REPORTED_PREFIXES) {
             let prefix = quota.used.as_ref().map(|used| label(&used.prefix)).unwrap_or_default();
             // Labels of very long prefixes can be equal, and a prefix can have a trial as its
             // second rule. The gauges show the fuller one.
             if self.warnings.contains_key(&prefix) {
-                self.set_counters(&prefix, quota);
+                series.set_counters(&prefix, quota);
                 continue;
             }
-            self.set_gauges(&prefix, quota);
+            series.set_gauges(&prefix, quota);
             let kinds = [
                 (quota.percent >= WARNING_PERCENT, "a prefix has nearly used up its quota"),
-                (self.set_counters(&prefix, quota), "writes exceed the quota of a prefix"),
+                (series.set_counters(&prefix, quota), "writes exceed the quota of a prefix"),
             ];
             let mut times = previous.remove(&prefix).unwrap_or_default();
             for ((applies, text), last) in kinds.into_iter().zip(&mut times) {
@@ -180,40 +161,7 @@ impl Report {
             }
             self.warnings.insert(prefix, times);
         }
-        for prefix in previous.keys() {
-            self.gauges.iter().for_each(|gauge| _ = gauge.remove_label_values(&[prefix]));
-            self.counters.iter().for_each(|counter| _ = counter.remove_label_values(&[prefix]));
-        }
-    }
-
-    fn set_gauges(&self, prefix: &str, quota: &PrefixQuota) {
-        let used = quota.used.clone().unwrap_or_default();
-        let values = [
-            used.bytes as f64,
-            quota.max_bytes as f64,
-            used.keys as f64,
-            quota.max_keys as f64,
-            used.history_bytes as f64,
-            quota.max_history_bytes as f64,
-            quota.percent as f64 / 100.0,
-        ];
-        for (gauge, value) in self.gauges.iter().zip(values) {
-            match value >= 0.0 {
-                true => gauge.with_label_values(&[prefix]).set(value),
-                false => _ = gauge.remove_label_values(&[prefix]),
-            }
-        }
-    }
-
-    /// Returns whether writes have exceeded the quota since the last call.
-    fn set_counters(&self, prefix: &str, quota: &PrefixQuota) -> bool {
-        let mut has_grown = false;
-        for (counter, count) in self.counters.iter().zip([quota.refused, quota.tolerated]) {
-            let counter = counter.with_label_values(&[prefix]);
-            has_grown |= count > counter.get();
-            counter.inc_by(count.saturating_sub(counter.get()));
-        }
-        has_grown
+        previous.keys().for_each(|prefix| series.remove(prefix));
     }
 
     fn warn_of_sum(&mut self, survey: &QuotasResponse, backend_bytes: i64) {

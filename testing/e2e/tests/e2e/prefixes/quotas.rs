@@ -130,6 +130,30 @@ fn a_user_learns_only_the_sizes_of_what_it_may_read() {
 }
 
 #[test]
+fn with_auth_the_metrics_have_rules_in_place_of_their_matches() {
+    let rules = "- { prefix: 'users/*/', keys: 2 }\n- { prefix: fixed/, keys: 1, enforce: false }";
+    let (member, _dir) = start(rules, &["--bcrypt-cost=4"]);
+    for key in "users/ann/1 users/ann/2 users/bob/1 users/bob/2 users/eve/1 fixed/1".split(' ') {
+        ok(&member, &format!("put {key} v"));
+    }
+    for key in ["users/ann/3", "users/bob/3"] {
+        assert_fails(run(&member, &format!("put {key} v"), ""), "quota of prefix");
+    }
+    wait_for(&member, "pintle_prefix_refused_total{prefix=\"users/bob/\"} 1");
+    ok(&member, "user add root:p");
+    ok(&member, "auth enable");
+    let metrics = member.get("/metrics").unwrap().1;
+    assert!(!metrics.contains("users/ann") && !metrics.contains("users/bob"), "{metrics}");
+    ok(&member, "--user=root:p put fixed/2 v");
+    wait_for(&member, "pintle_prefix_refused_total{prefix=\"users/*/\"} 2\n");
+    wait_for(&member, "pintle_prefix_used_ratio{prefix=\"users/*/\"} 1\n");
+    wait_for(&member, "pintle_prefix_tolerated_total{prefix=\"fixed/\"} 1\n");
+    assert!(ok(&member, "--user=root:p quota status").contains("users/ann/"));
+    ok(&member, "--user=root:p auth disable");
+    wait_for(&member, "pintle_prefix_used_keys{prefix=\"users/eve/\"} 1");
+}
+
+#[test]
 fn a_nospace_alarm_names_the_largest_prefixes() {
     let (member, _dir) = start("", &["--quota-backend-bytes=1000000"]);
     let is_refused =
