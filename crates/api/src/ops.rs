@@ -82,20 +82,24 @@ pub(crate) async fn answer(
     if percent_decode(path).any(|byte| matches!(byte, DecodedByte::Invalid(_))) {
         return HttpBody::whole(bad_request());
     }
-    if !matches!(listener, ListenerKind::Everything | ListenerKind::Http) {
-        let route = routes::find(router, listener, request.parts.uri.path());
-        return respond(router, host, route, request).await;
-    }
     let parts = &request.parts;
-    if let Some(refusal) = router.access.check_host(parts) {
+    let is_for_clients = matches!(listener, ListenerKind::Everything | ListenerKind::Http);
+    if is_for_clients && let Some(refusal) = router.access.check_host(parts) {
         return HttpBody::whole(refusal);
     }
-    let origin = parts.headers.get(ORIGIN).cloned();
     let route = routes::find(router, listener, parts.uri.path());
     if route.is_some_and(|route| matches!(route.handler, Handler::Console)) {
-        // Scripts of other origins must not use it, whatever `--cors` says.
+        // It has its own check: scripts of other origins must not use it, whatever `--cors` says.
         return respond(router, host, route, request).await;
     }
+    if let Some(refusal) = router.access.check_site(parts) {
+        return HttpBody::whole(refusal);
+    }
+    if !is_for_clients {
+        return respond(router, host, route, request).await;
+    }
+    let origin = parts.headers.get(ORIGIN).cloned();
+    let withholds_cors_headers = router.access.withholds_cors_headers(parts);
     let lacks_slash = |path: &str| routes::lacks_slash(router, listener, path);
     let mut response = if parts.method == Method::OPTIONS {
         HttpBody::whole(Response::new(Bytes::new()))
@@ -106,7 +110,9 @@ pub(crate) async fn answer(
     } else {
         respond(router, host, route, request).await
     };
-    router.access.add_cors_headers(origin.as_ref(), response.headers_mut());
+    if !withholds_cors_headers {
+        router.access.add_cors_headers(origin.as_ref(), response.headers_mut());
+    }
     sort_headers(response.headers_mut());
     response
 }

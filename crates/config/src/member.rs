@@ -279,6 +279,9 @@ pub struct Http {
     pub console_allows_writes: bool,
     /// Allowed origins; `*` allows all.
     pub cors: Vec<String>,
+    /// Whether `--cors` was given, even as `*`. The empty `cors:` of etcd's sample config file
+    /// does not count.
+    pub is_cors_explicit: bool,
     /// Allowed host names; `*` allows all.
     pub host_whitelist: Vec<String>,
 }
@@ -633,6 +636,7 @@ fn http(settings: &Settings) -> Http {
         console: settings.flag("enable-console"),
         console_allows_writes: settings.flag("console-allow-writes"),
         cors: settings.list("cors"),
+        is_cors_explicit: settings.source("cors") != Source::Default,
         host_whitelist: settings.list("host-whitelist"),
     }
 }

@@ -24,6 +24,7 @@ pub mod feature_gates;
 mod finding;
 pub mod help;
 pub(crate) mod old_settings;
+mod public_command_line;
 mod removed;
 mod secrets;
 pub mod settings;
@@ -33,6 +34,7 @@ pub mod value;
 mod yaml;
 
 pub use finding::Finding;
+pub use public_command_line::public_command_line;
 pub use secrets::{loggable, loggable_argument, quoted_argument};
 pub use settings::{ClientCertSettings, Settings, Source};
 pub use table::OPTIONS;

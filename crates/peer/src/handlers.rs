@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
+use http::header::{ACCEPT_LANGUAGE, ALLOW, AUTHORIZATION, CONTENT_TYPE, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full};
@@ -95,6 +95,11 @@ pub(crate) async fn handle(
         response.headers_mut().insert(ALLOW, allow);
         return response;
     }
+    let acts_as_member = allowed == Method::POST || path.starts_with("/raft/stream/");
+    if acts_as_member && is_from_browser(request.headers()) {
+        // Not 403, which tells a member that it was removed.
+        return error_response(StatusCode::BAD_REQUEST, "a web page cannot act as a member");
+    }
     if copies::is_from_copy(shared, request.headers()).await {
         return reject_request(shared, request.headers(), Rejection::Copy);
     }
@@ -121,6 +126,13 @@ pub(crate) async fn handle(
     };
     headers::insert_id(response.headers_mut(), CLUSTER_ID, shared.identity.cluster_id);
     response
+}
+
+/// Returns whether a request has headers that browsers send, and members do not. A page of any site
+/// can reach a peer URL on localhost. If it has pointed its own name there, it can also set the
+/// headers of members, and its `GET` has no `Origin`.
+fn is_from_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(ORIGIN) || headers.contains_key(ACCEPT_LANGUAGE)
 }
 
 /// Reads a request body. Returns an error response if it is larger than `limit` or no data arrives

@@ -11,6 +11,8 @@ use pintle_net::{ClientTls, TlsInfo};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use crate::part_options::own_host_names;
+
 const DIAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 const DEFAULT_CLUSTER_TOKEN: &str = "etcd-cluster";
 
@@ -44,12 +46,10 @@ pub(crate) fn start(config: &MemberConfig, services: &Services) -> anyhow::Resul
 }
 
 fn options(config: &MemberConfig) -> anyhow::Result<Options> {
-    let urls = [&config.advertise.client, &config.listen.client, &config.listen.client_http];
-    let own_names = urls.into_iter().flatten().map(|url| url.hostname().to_owned());
     Ok(Options {
         connector: connector(config)?,
         allows_writes: config.http.console_allows_writes,
-        host_names: own_names.chain(config.http.host_whitelist.iter().cloned()).collect(),
+        host_names: own_host_names(config),
         secret: None,
         cluster_name: Some(config.bootstrap.token.clone()).filter(|it| it != DEFAULT_CLUSTER_TOKEN),
     })

@@ -28,8 +28,18 @@ pub(crate) fn access(config: &MemberConfig) -> Access {
     Access {
         hosts: config.http.host_whitelist.clone(),
         origins: config.http.cors.clone(),
+        refuses_other_sites: !config.http.is_cors_explicit,
+        own_names: own_host_names(config),
         gateway: config.http.enable_grpc_gateway,
+        command_line: pintle_config::options::public_command_line(std::env::args_os()),
     }
+}
+
+/// Returns the host names in the member's client URLs and in `--host-whitelist`.
+pub(crate) fn own_host_names(config: &MemberConfig) -> Vec<String> {
+    let urls = [&config.advertise.client, &config.listen.client, &config.listen.client_http];
+    let names = urls.into_iter().flatten().map(|url| url.hostname().to_owned());
+    names.chain(config.http.host_whitelist.iter().cloned()).collect()
 }
 
 pub(crate) fn node_options(

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use pintle_api::{Keepalive, Server};
 use pintle_cli::Flags;
+use pintle_config::options::loggable;
 use pintle_logging::{Level, LogConfig, Logger};
 use pintle_net::SystemDns;
 use pintle_proxy::{Options, Proxy, Registration};
@@ -62,6 +63,7 @@ async fn serve(flags: &Flags) -> Result<Termination, CommandError> {
         registration: registration(flags),
         keepalive: keepalive(flags),
         pprof: flags.bool("enable-pprof"),
+        command_line: public_command_line(),
         metrics_tls: members::http_tls(flags)?,
     });
     let proxy = proxy.map_err(CommandError::stderr)?;
@@ -86,6 +88,12 @@ async fn serve(flags: &Flags) -> Result<Termination, CommandError> {
     stopped.await.map_err(CommandError::stderr)?;
     tracing::info!(address, "stop listening gRPC proxy client requests");
     Ok(signal)
+}
+
+/// Returns the command line without the passwords in URLs. No flag of the proxy is a secret itself.
+fn public_command_line() -> Vec<String> {
+    let public = |word: OsString| loggable("endpoints", &word.display().to_string());
+    std::env::args_os().map(public).collect()
 }
 
 fn registration(flags: &Flags) -> Option<Registration> {

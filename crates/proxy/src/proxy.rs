@@ -47,6 +47,8 @@ pub struct Options {
     pub keepalive: Keepalive,
     /// Whether `/debug/pprof/` is served (`--enable-pprof`).
     pub pprof: bool,
+    /// The command line that `/debug/pprof/cmdline` shows, without secrets.
+    pub command_line: Vec<String>,
     /// The TLS options for fetching the metrics of members.
     pub metrics_tls: Arc<ClientTls>,
 }
@@ -115,6 +117,7 @@ impl Proxy {
         }
     }
 
+    /// No page has keys or CORS headers, or changes anything. So other sites need no refusal.
     async fn http_response(
         &self,
         offer: ListenerKind,
@@ -135,8 +138,9 @@ impl Proxy {
             "/proxy/health" => health::response(self, true).await,
             path => {
                 let profile = path.strip_prefix("/debug/pprof/").filter(|_| pprof);
+                let query = uri.query().unwrap_or_default();
                 profile
-                    .and_then(|path| pprof_page(path, uri.query().unwrap_or_default()))
+                    .and_then(|path| pprof_page(path, query, &self.options.command_line))
                     .unwrap_or_else(|| text_response(StatusCode::NOT_FOUND, "404 page not found\n"))
             }
         }

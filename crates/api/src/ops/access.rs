@@ -1,9 +1,17 @@
 //! Access to plain HTTP by host name (against DNS rebinding) and by origin (CORS).
+//!
+//! The guarantee: without `--cors`, a web page of another site can neither read nor change keys
+//! through plain HTTP on a loopback address. Such an address keeps other machines out, but not the
+//! browser on this one. Programs send no `Origin`, and are not affected.
+
+use std::net::IpAddr;
 
 use bytes::Bytes;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
+    ACCEPT_LANGUAGE, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
+    ACCESS_CONTROL_ALLOW_ORIGIN, HOST, ORIGIN,
 };
+use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, request};
 
 use crate::connection_info::ConnectionInfo;
@@ -19,8 +27,14 @@ pub struct Access {
     pub hosts: Vec<String>,
     /// `--cors`: origins whose scripts may read responses.
     pub origins: Vec<String>,
+    /// Whether pages of other sites are refused on plain loopback: `--cors` was not given.
+    pub refuses_other_sites: bool,
+    /// The host names whose pages are not those of other sites, beside localhost.
+    pub own_names: Vec<String>,
     /// `--enable-grpc-gateway`: whether the API is also served as JSON.
     pub gateway: bool,
+    /// The command line for the pages under `/debug`. They need no login, so it has no secrets.
+    pub command_line: Vec<String>,
 }
 
 impl Access {
@@ -37,6 +51,59 @@ impl Access {
         }
         tracing::warn!(host, "rejecting HTTP request to prevent DNS rebinding attacks");
         Some(text_response(StatusCode::MISDIRECTED_REQUEST, misdirected(host)))
+    }
+
+    /// Returns an error response if the request comes from a web page of another site.
+    pub(super) fn check_site(&self, request: &request::Parts) -> Option<Response<Bytes>> {
+        if !self.is_guarded(request) {
+            return None;
+        }
+        let site = match request.headers.get(ORIGIN) {
+            Some(origin) => host_of_origin(origin),
+            None if may_be_rebound_read(request) => Some(host(request).to_owned()),
+            None => return None,
+        };
+        if site.as_deref().is_some_and(|site| self.is_own(site)) {
+            return None;
+        }
+        let hosts = if self.hosts.is_empty() { "*".to_owned() } else { self.hosts.join(",") };
+        let remedy = match &site {
+            Some(site) => format!(
+                "to allow this site, start the member with --host-whitelist='{hosts},{site}'; to \
+                 allow all sites, with --cors='*'"
+            ),
+            None => "serve the page from localhost; to allow all sites, start the member with \
+                     --cors='*'"
+                .to_owned(),
+        };
+        // A browser does not let the page read the response, so the log has the remedy too.
+        tracing::warn!(site, remedy, "refused a request from a web page of another site");
+        let text = format!("this request comes from a web page of another site: {remedy}\n");
+        Some(text_response(StatusCode::FORBIDDEN, text))
+    }
+
+    /// Returns whether the response must lack the CORS headers. A page can have the browser fetch
+    /// a URL without `Origin`, and would then be allowed to read the response from the cache.
+    pub(super) fn withholds_cors_headers(&self, request: &request::Parts) -> bool {
+        let has = |name| request.headers.contains_key(name);
+        self.is_guarded(request) && has(ACCEPT_LANGUAGE) && !has(ORIGIN)
+    }
+
+    fn is_guarded(&self, request: &request::Parts) -> bool {
+        let is_plain_loopback = |info: &ConnectionInfo| {
+            !info.is_tls && info.local.is_some_and(|local| local.ip().to_canonical().is_loopback())
+        };
+        self.refuses_other_sites && request.extensions.get().is_some_and(is_plain_loopback)
+    }
+
+    /// Returns whether a host is this machine, or one that the operator has named.
+    fn is_own(&self, host: &str) -> bool {
+        let is_local = |address: IpAddr| address.is_loopback() || address.is_unspecified();
+        // All names below localhost are reserved for loopback (RFC 6761).
+        let last_label = host.rsplit('.').next().unwrap_or_default();
+        last_label.eq_ignore_ascii_case("localhost")
+            || host.parse().is_ok_and(is_local)
+            || self.own_names.iter().any(|name| name != "*" && name.eq_ignore_ascii_case(host))
     }
 
     /// Adds the CORS headers if scripts of the origin may read the response.
@@ -58,10 +125,27 @@ fn is_open(names: &[String]) -> bool {
     names.is_empty() || names.iter().any(|name| name == "*")
 }
 
+/// Returns the host of an origin; `None` for `null`, which any site can have a browser send.
+fn host_of_origin(origin: &HeaderValue) -> Option<String> {
+    let (_, authority) = origin.to_str().ok()?.split_once("://")?;
+    Some(authority.parse::<Authority>().ok()?.host().trim_matches(['[', ']']).to_owned())
+}
+
+/// Returns whether a request without `Origin` may come from a site that has pointed its own name at
+/// this machine. Only its `GET` lacks that header, and only the v2 API answers a `GET` with keys.
+///
+/// Browsers always send `Accept-Language`. So does `fetch` of Node.js, but with `Sec-Fetch-Mode`,
+/// which a page cannot set, and which a browser sends over plain HTTP only to localhost.
+fn may_be_rebound_read(request: &request::Parts) -> bool {
+    request.uri.path().starts_with("/v2/")
+        && request.headers.contains_key(ACCEPT_LANGUAGE)
+        && !request.headers.contains_key("sec-fetch-mode")
+}
+
 /// Returns the host name of the request, without its port.
 fn host(request: &request::Parts) -> &str {
     let header = request.headers.get(HOST).and_then(|host| host.to_str().ok());
-    let authority = request.uri.authority().map(http::uri::Authority::as_str);
+    let authority = request.uri.authority().map(Authority::as_str);
     let whole = header.or(authority).unwrap_or_default();
     match whole.rsplit_once(':') {
         Some((host, port)) if !port.contains(']') => match host.strip_prefix('[') {
@@ -95,6 +179,7 @@ mod tests {
     use http::Request;
 
     use super::*;
+    use crate::connection_info::ListenerKind;
 
     fn request(host: &str, origin: &str) -> request::Parts {
         let request = Request::builder().header("host", host).header("origin", origin);
@@ -120,6 +205,47 @@ mod tests {
         assert_eq!(refusal.body().len(), 371 - "127.0.0.1".len() + "evil".len());
         let open = Access { hosts: vec!["a".to_owned(), "*".to_owned()], ..access };
         assert!(open.check_host(&request("evil", "x")).is_none());
+    }
+
+    fn is_refused(origin: &str, local: &str, is_tls: bool) -> bool {
+        let mut request = request("localhost:2379", origin);
+        request.extensions.insert(ConnectionInfo {
+            peer: None,
+            local: local.parse().ok(),
+            is_tls,
+            common_name: None,
+            listener_kind: ListenerKind::Everything,
+            account: None,
+        });
+        let own_names = vec!["*".to_owned(), "Tool.example".to_owned()];
+        let access = Access { refuses_other_sites: true, own_names, ..Access::default() };
+        access.check_site(&request).is_some()
+    }
+
+    #[test]
+    fn only_pages_of_this_machine_and_of_listed_names_are_served() {
+        for own in ["localhost:3000", "a.localhost", "127.0.0.2", "[::1]:1", "tool.example:8443"] {
+            assert!(!is_refused(&format!("https://{own}"), "127.0.0.1:1", false), "{own}");
+        }
+        for other in ["localhost.example", "notlocalhost", "127.0.0.1.example", "10.0.0.1", "*"] {
+            assert!(is_refused(&format!("http://{other}"), "127.0.0.1:1", false), "{other}");
+        }
+        for no_site in ["null", "", "localhost", "file://"] {
+            assert!(is_refused(no_site, "127.0.0.1:1", false), "{no_site}");
+        }
+    }
+
+    #[test]
+    fn other_sites_are_refused_only_on_plain_loopback() {
+        for (local, is_tls, expected) in [
+            ("[::1]:1", false, true),
+            ("[::ffff:127.0.0.1]:1", false, true),
+            ("127.0.0.1:1", true, false),
+            ("10.0.0.1:1", false, false),
+            ("a unix socket", false, false),
+        ] {
+            assert_eq!(is_refused("http://other.example", local, is_tls), expected, "{local}");
+        }
     }
 
     #[test]

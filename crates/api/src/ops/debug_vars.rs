@@ -10,11 +10,9 @@ use crate::http_response::typed_response;
 
 const JSON: &str = "application/json; charset=utf-8";
 
-pub(super) fn answer(node: &Node) -> Response<Bytes> {
-    // As in Go's JSON, invalid UTF-8 becomes replacement characters.
-    let arguments: Vec<_> = std::env::args_os().map(|it| it.display().to_string()).collect();
+pub(super) fn answer(node: &Node, command_line: &[String]) -> Response<Bytes> {
     let facts = [
-        ("cmdline", json!(arguments)),
+        ("cmdline", json!(command_line)),
         ("file_descriptor_limit", json!(pintle_net::descriptor_limit())),
         ("memstats", memstats()),
         ("raft.status", raft_status(node)),

@@ -3,8 +3,6 @@
 //! etcd's profiles are made by Go's runtime. This server has none, so a request for a profile fails
 //! with a text that says so, and the index names an alternative.
 
-use std::ffi::OsStr;
-
 use bytes::Bytes;
 use http::{Response, StatusCode};
 
@@ -18,13 +16,12 @@ const PROFILES: [&str; 8] =
     ["allocs", "block", "heap", "mutex", "profile", "symbol", "threadcreate", "trace"];
 
 /// Returns the page with this name below `/debug/pprof/`; `None` if etcd has no such page either.
-pub fn answer(path: &str, query: &str) -> Option<Response<Bytes>> {
+///
+/// The pages need no login, so `command_line` must have no secrets.
+pub fn answer(path: &str, query: &str, command_line: &[String]) -> Option<Response<Bytes>> {
     Some(match path {
         "" => typed_response(StatusCode::OK, TEXT, INDEX),
-        "cmdline" => {
-            let words: Vec<_> = std::env::args_os().collect();
-            typed_response(StatusCode::OK, TEXT, words.join(OsStr::new("\0")).into_encoded_bytes())
-        }
+        "cmdline" => typed_response(StatusCode::OK, TEXT, command_line.join("\0")),
         "goroutine" if query.split('&').any(|it| it.starts_with("debug=") && it != "debug=0") => {
             typed_response(StatusCode::OK, TEXT, threads())
         }
@@ -53,7 +50,7 @@ mod tests {
     use super::*;
 
     fn code(path: &str, query: &str) -> Option<u16> {
-        answer(path, query).map(|answer| answer.status().as_u16())
+        answer(path, query, &[]).map(|answer| answer.status().as_u16())
     }
 
     #[test]

@@ -160,7 +160,7 @@ fn metrics(router: &Router, request: &request::Parts) -> Response<Bytes> {
 }
 
 fn variables(router: &Router, _: &request::Parts) -> Response<Bytes> {
-    debug_vars::answer(&router.node)
+    debug_vars::answer(&router.node, &router.access.command_line)
 }
 
 async fn health_check(router: &Router, request: Request) -> Response<HttpBody> {
@@ -174,9 +174,10 @@ async fn probe(router: &Router, request: Request) -> Response<HttpBody> {
     })
 }
 
-fn profile(_: &Router, request: &request::Parts) -> Response<Bytes> {
+fn profile(router: &Router, request: &request::Parts) -> Response<Bytes> {
     let name = request.uri.path().strip_prefix("/debug/pprof/").unwrap_or_default();
-    pprof::answer(name, request.uri.query().unwrap_or_default()).unwrap_or_else(not_found)
+    let query = request.uri.query().unwrap_or_default();
+    pprof::answer(name, query, &router.access.command_line).unwrap_or_else(not_found)
 }
 
 #[cfg(test)]

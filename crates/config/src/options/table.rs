@@ -394,13 +394,13 @@ pub const OPTIONS: &[OptionRow] = &[
         "cors",
         ValueKind::Origins,
         "*",
-        "Origins that may use the HTTP API (CORS); * allows all.",
+        "Origins for CORS; * allows all. Unless it is set, plain loopback refuses other sites.",
     ),
     security(
         "host-whitelist",
         NAMES,
         "*",
-        "Allowed host names in plain HTTP requests; * allows all.",
+        "Allowed host names in plain HTTP requests, also as sites of web pages; * allows any Host.",
     )
     .comma_separated(),
     auth("auth-token", TEXT, "simple", "Type of auth tokens: simple, or jwt with its options."),

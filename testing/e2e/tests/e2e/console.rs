@@ -78,7 +78,7 @@ fn start_nginx(dir: &TempDir, member: &Member) -> (RunningCommand, String) {
 }
 
 /// Returns the status and the output of curl.
-fn curl(dir: &TempDir, url: &str, options: &[&str]) -> (u16, String) {
+pub(crate) fn curl(dir: &TempDir, url: &str, options: &[&str]) -> (u16, String) {
     let mut command = Command::new("curl");
     command.args(["-sS", "--noproxy", "*", "-w", "\n%{http_code}", url]).args(options);
     let output = pintle_e2e::run(&mut command, "", dir.path()).unwrap();
@@ -150,6 +150,22 @@ fn the_pages_for_daily_work_function_behind_nginx() {
     let member = start(&[&flags[..], &WRITABLE].concat());
     let (_nginx, url) = start_nginx(&dir, &member);
     browse("proxy", &url, &[&member], &dir);
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn calls_through_nginx_are_checked_by_the_console_alone() {
+    let dir = TempDir::new("console");
+    let member = Member::start(&Server::pintle(), &dir.join("member"), &WRITABLE).unwrap();
+    let (_nginx, url) = start_nginx(&dir, &member);
+    let url = url.replace("etcd.example.test", "127.0.0.1") + "/";
+    // A browser sends these to a proxy with TLS, whose name the member need not know.
+    let put = |site: &str| {
+        let site = format!("Sec-Fetch-Site: {site}");
+        let headers = ["-H", "Origin: https://etcd.example.test", "-H", &site];
+        call(&dir, &url, "put", &put_a(), &headers).0
+    };
+    assert_eq!((put("cross-site"), put("same-origin")), (403, 200));
 }
 
 #[test]

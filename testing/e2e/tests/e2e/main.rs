@@ -61,4 +61,6 @@ mod utl;
 mod v2;
 mod verdicts;
 mod watch;
+mod web_pages;
+mod without_login;
 mod writers;
