@@ -210,14 +210,21 @@ fn needs_current_context(context: &Context, flags: &Flags) -> bool {
         && !flags.is_given("discovery-srv")
 }
 
-/// Warns a command of the v2 API, which uses no context, of one that [`apply`] would use.
-pub(crate) fn warn_if_selected(context: &mut Context, has_cluster: bool) -> Result<(), Error> {
+/// Checks that [`apply`] would use no context, for a command of the v2 API, which cannot. The
+/// command might reach another cluster than the user expects, so `pintle` refuses, and etcdctl warns.
+pub(crate) fn check_none_selected(context: &mut Context, has_cluster: bool) -> Result<(), Error> {
     let name = match context.variable("ETCDCTL_CONTEXT") {
         Some(name) => Some(name.display().to_string()),
         None if has_cluster => None,
         None => Contexts::read(context).ok().and_then(|contexts| contexts.current),
     };
     let Some(name) = name else { return Ok(()) };
+    if context.is_pintle {
+        return Err(Error::failed(format!(
+            "Error: context {name} is selected, but ETCDCTL_API=2 cannot use it. Name the cluster \
+             with --endpoints, and leave ETCDCTL_CONTEXT unset"
+        )));
+    }
     context.write_error_line(format_args!(
         "Warning: context {name} is ignored with ETCDCTL_API=2; --endpoints or ETCDCTL_ENDPOINTS \
          selects the cluster"

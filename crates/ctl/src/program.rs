@@ -39,7 +39,8 @@ pub fn run_with(
     run_program(&PROGRAM, false, arguments, variables, streams)
 }
 
-fn run_program(
+/// Runs a command of `program`, or of the v2 API, and returns the exit code.
+pub(crate) fn run_program(
     program: &'static Program<Run>,
     is_pintle: bool,
     arguments: &[OsString],
@@ -48,7 +49,7 @@ fn run_program(
 ) -> u8 {
     let uses_v2 = variables.iter().any(|(name, value)| name == "ETCDCTL_API" && value == "2");
     if uses_v2 && std::ptr::eq(program, &PROGRAM) {
-        return v2::run(arguments, variables, streams);
+        return v2::run(is_pintle, arguments, variables, streams);
     }
     // Without a reader there is nobody to tell that it has gone, so write errors are ignored here.
     let (run, arguments) = match program.parse(arguments) {

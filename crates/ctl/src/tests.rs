@@ -4,6 +4,7 @@ mod contexts;
 mod help;
 mod make_mirror;
 mod other_commands;
+mod refusals;
 mod time_limits;
 mod warnings;
 
@@ -12,7 +13,11 @@ use std::io::{self, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::{Streams, run_with};
+use tokio::io::AsyncBufRead;
+
+use crate::Streams;
+use crate::commands::{OWN_PROGRAM, PROGRAM};
+use crate::program::run_program;
 
 /// Standard output or error of a test.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +43,17 @@ impl Write for Buffer {
 /// Runs the program, and returns exit code, output (help without descriptions) and errors. The
 /// endpoint is a socket of the test that nobody answers on, so that no test can reach a server.
 fn run(words: &[&str], variables: &[(&str, &str)], input: &'static str) -> (u8, String, String) {
+    run_as(false, words, variables, input.as_bytes())
+}
+
+/// The same as [`run`], under the name `pintle` or `etcdctl`.
+fn run_as(
+    is_pintle: bool,
+    words: &[&str],
+    variables: &[(&str, &str)],
+    input: impl AsyncBufRead + Unpin + 'static,
+) -> (u8, String, String) {
+    let program = if is_pintle && words.starts_with(&["grant"]) { &OWN_PROGRAM } else { &PROGRAM };
     let nobody = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let address = nobody.local_addr().expect("the socket is bound").to_string();
     let variables = variables.iter().copied().chain([("ETCDCTL_ENDPOINTS", address.as_str())]);
@@ -45,11 +61,11 @@ fn run(words: &[&str], variables: &[(&str, &str)], input: &'static str) -> (u8, 
     let words: Vec<OsString> = words.iter().map(OsString::from).collect();
     let (output, errors) = (Buffer::default(), Buffer::default());
     let streams = Streams {
-        input: Box::new(input.as_bytes()),
+        input: Box::new(input),
         output: Box::new(output.clone()),
         errors: Box::new(errors.clone()),
     };
-    let code = run_with(&words, variables, streams);
+    let code = run_program(program, is_pintle, &words, variables, streams);
     (code, pintle_testkit::without_descriptions(&output.text()), errors.text())
 }
 

@@ -71,6 +71,7 @@ static PROGRAM: Command = Command {
 
 /// Runs the program, and returns the exit code.
 pub(crate) fn run(
+    is_pintle: bool,
     arguments: &[OsString],
     variables: Vec<(OsString, OsString)>,
     mut streams: Streams,
@@ -84,6 +85,7 @@ pub(crate) fn run(
         }
         Ok((run, arguments)) => {
             let mut context = Context::new(arguments, variables, streams);
+            context.is_pintle = is_pintle;
             let Err(Error { code, text, .. }) = run_command(run, &mut context) else { return 0 };
             if !text.is_empty() {
                 let _ = context.write_error_line(text);

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::{Command, KEY_VALUE};
 use crate::{Context, Error};
 
-/// The time to interrupt a deletion between two keys without `--range`.
+/// The time that etcdctl gives to interrupt a deletion between two keys without `--range`.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// `del`.
@@ -27,7 +27,7 @@ pub(super) const COMMAND: Command = Command {
             "range",
             FlagKind::Bool,
             "",
-            "confirm that a range is meant, and skip the warning with its delay",
+            "confirm that all keys up to range_end are meant, or all keys if <key> is empty",
         ),
     ],
     run: Some(|context| Box::pin(run(context))),
@@ -37,21 +37,35 @@ pub(super) const COMMAND: Command = Command {
 async fn run(context: &mut Context) -> Result<(), Error> {
     let arguments = context.arguments().clone();
     let request = delete_request(&arguments)?;
-    warn_before_range(context, &arguments).await?;
+    check_range(context, &arguments).await?;
     let client = context.client().await?;
     let reply = client.write(&request).await?;
     context.print(&reply).await
 }
 
-/// Gives the user time to interrupt a deletion between two keys without `--range`: somebody who
-/// wants to delete two keys would lose all others between them.
-pub(super) async fn warn_before_range(
-    context: &mut Context,
-    arguments: &Arguments,
-) -> Result<(), Error> {
-    let (Some(key), Some(end)) = (arguments.bytes(0), arguments.bytes(1)) else { return Ok(()) };
-    if arguments.flags.bool("range") {
+/// Guards against a deletion that is larger than it looks, unless `--range` confirms it. Somebody
+/// who names two keys would lose all others between them, and an unset variable as the prefix
+/// stands for all keys. `pintle` refuses both; etcdctl gives the user time to interrupt the first.
+pub(super) async fn check_range(context: &mut Context, arguments: &Arguments) -> Result<(), Error> {
+    let flags = &arguments.flags;
+    if flags.bool("range") {
         return Ok(());
+    }
+    let key = arguments.bytes(0).unwrap_or_default();
+    let is_all_keys = key.is_empty() && (flags.bool("prefix") || flags.bool("from-key"));
+    if context.is_pintle && is_all_keys {
+        return Err(Error::bad_arguments(
+            "the key is empty, so del would delete all keys. If you mean that, add --range",
+        ));
+    }
+    let Some(end) = arguments.bytes(1) else { return Ok(()) };
+    if context.is_pintle {
+        return Err(Error::bad_arguments(format!(
+            "del would delete all keys from {} up to but not including {}. If you mean that, add \
+             --range. To delete two keys, use one del for each",
+            quote(&key),
+            quote(&end)
+        )));
     }
     context.write_error_line(format_args!(
         "Warning: Keys between {} and {} will be deleted. Please interrupt the command within \

@@ -1,6 +1,7 @@
 //! `grant`: a user, a role of the same name, and its permission for a prefix.
 //!
-//! The guarantee: it takes only the steps that are missing, so it can be repeated.
+//! The guarantee: it takes only the steps that are missing, so it can be repeated. Only
+//! `--with-password` needs a new user.
 
 use pintle_cli::{FlagKind, flag};
 use pintle_client::ClusterClient;
@@ -23,6 +24,7 @@ pub(super) const COMMAND: Command = Command {
     usage: "grant [options] <user> <prefix>",
     short: "Lets an application use the keys with a prefix, and creates its user",
     long: "Creates a user and a role of the same name, and lets them use the keys with a prefix.\n\
+           The prefix ends with a slash, and has no wildcards.\n\
            The user logs in with a certificate of that name, unless you give it a password.",
     flags: &[
         flag("read-only", FlagKind::Bool, "", "allow no writes"),
@@ -42,14 +44,11 @@ async fn run(context: &mut Context) -> Result<(), Error> {
             "{name:?} is no name for an application: {rule}"
         )));
     }
-    if prefix.is_empty() {
-        let remedy = "to allow all keys, use `pintle role grant-permission`";
-        return Err(Error::bad_arguments(format!("the prefix is empty: {remedy}")));
-    }
     let (kind, verbs) = match context.flags().bool("read-only") {
         true => (Type::Read, "read"),
         false => (Type::Readwrite, "read and write"),
     };
+    check_prefix(&name, kind, &prefix)?;
     let (key, range_end) = with_prefix(prefix.clone().into());
     let client = context.client_with_call_timeout().await?;
     let permission = Permission { perm_type: kind.into(), key, range_end };
@@ -66,18 +65,6 @@ async fn run(context: &mut Context) -> Result<(), Error> {
              `pintle user get {name} --detail`, and end one with `pintle role revoke-permission`."
         ))?;
     }
-    if let Some(star) = prefix.iter().position(|byte| *byte == b'*') {
-        context.write_error_line(format_args!(
-            "Warning: the star is a part of the prefix, and no wildcard. To allow all keys that \
-             begin with {}, repeat the command with that prefix.",
-            quote(&prefix[..star])
-        ))?;
-    } else if !prefix.ends_with(b"/") {
-        let other = quote(&[&prefix[..], b"le"].concat());
-        context.write_error_line(format_args!(
-            "Warning: without a slash at its end, the prefix also covers keys like {other}."
-        ))?;
-    }
     if matches!(client.is_auth_enabled().await, Ok(Some(false))) {
         context.write_error_line(
             "Warning: authentication is off, so every client may still do everything. To turn it \
@@ -85,6 +72,35 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         )?;
     }
     Ok(())
+}
+
+/// Refuses a prefix that allows more or less than it seems to: `/shop` also covers
+/// `/shop-payments/`, and `/blog/*` does not cover `/blog/title`.
+fn check_prefix(name: &str, kind: Type, prefix: &[u8]) -> Result<(), Error> {
+    let problem = if prefix.is_empty() {
+        "the prefix is empty".to_owned()
+    } else if prefix.contains(&b'*') {
+        let before_star = prefix.split(|byte| *byte == b'*').next().unwrap_or_default();
+        let advice = match before_star.ends_with(b"/") {
+            true => quote(before_star),
+            false => "a prefix that ends with a slash".to_owned(),
+        };
+        format!("the star would be a part of the prefix, and is no wildcard: write {advice}")
+    } else if !prefix.ends_with(b"/") {
+        let [other, advice] = [&b"-other/"[..], b"/"].map(|end| quote(&[prefix, end].concat()));
+        format!("without a slash at its end, the prefix also covers {other}: write {advice}")
+    } else {
+        return Ok(());
+    };
+    let range = match prefix.is_empty() {
+        true => "--from-key ''".to_owned(),
+        false => format!("--prefix {}", quote(prefix)),
+    };
+    let kind = kind.as_str_name().to_lowercase();
+    Err(Error::bad_arguments(format!(
+        "{problem}. If you mean exactly this prefix, use `pintle user add`, `role add` and `user \
+         grant-role`, and then `pintle role grant-permission {name} {kind} {range}`"
+    )))
 }
 
 /// Fails if the role with the user's name has other holders, or rights that the user lacks so far.
@@ -126,10 +142,12 @@ async fn add_user(
 ) -> Result<(), Error> {
     if client.read(&AuthUserListRequest {}).await?.users.contains(name) {
         if context.flags().bool("with-password") {
-            context.write_error_line(format_args!(
-                "Warning: no password was set. If {name} has none, create it anew with `pintle user \
-                 delete` and `user add`, and give it its roles with `user grant-role`."
-            ))?;
+            return Err(Error::failed(format!(
+                "the user {name} exists, so no password would be set. To keep its login, leave out \
+                 --with-password. To change its password, use `pintle user passwd {name}`. If it \
+                 has none, create it anew with `user delete` and `user add`, and give it its roles \
+                 with `user grant-role`"
+            )));
         }
         return context.write_line(format_args!("The user {name} exists, and logs in as before."));
     }

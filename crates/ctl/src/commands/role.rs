@@ -141,6 +141,12 @@ async fn grant_permission(context: &mut Context) -> Result<(), Error> {
         Error::bad_arguments(format!("invalid permission type: {kind}{similar}"))
     })?;
     let name = role.into_owned();
+    // With --prefix, an unset variable would open all keys.
+    if context.is_pintle && key.is_empty() && !arguments.flags.bool("from-key") {
+        return Err(Error::bad_arguments(
+            "the key is empty. To allow all keys, write --from-key '' without --prefix",
+        ));
+    }
     let (key, range_end) = permission_range(arguments, key, arguments.bytes(3))?;
     let client = context.client_with_given_timeout().await?;
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });

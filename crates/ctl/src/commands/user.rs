@@ -99,6 +99,17 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "user add command requires user name as its argument")?;
     let no_password = context.flags().bool("no-password");
     let given_password = context.flags().text("new-user-password").to_owned();
+    // Also with --no-password, with which the colon would become a part of the name.
+    if context.is_pintle
+        && given_password.is_empty()
+        && let Some((name, "")) = user.split_once(':')
+        && !name.is_empty()
+    {
+        return Err(Error::bad_arguments(format!(
+            "the password after \"{name}:\" is empty. Give one, or create a user who logs in only \
+             by certificate with `pintle user add {name} --no-password`"
+        )));
+    }
     let (name, password) = if no_password || !given_password.is_empty() {
         (user, if no_password { String::new() } else { given_password })
     } else if let Some((name, password)) = user.split_once(':') {

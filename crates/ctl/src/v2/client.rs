@@ -284,7 +284,7 @@ async fn read_endpoints(context: &mut Context) -> Result<Vec<String>, Error> {
     let accepts_insecure = accepts_insecure_discovery(context);
     let given = ["endpoints", "endpoint", "peers"].map(|flag| setting(context, flag));
     let given = given.iter().find(|list| !list.is_empty());
-    crate::contexts::warn_if_selected(context, given.is_some() || !domain.is_empty())?;
+    crate::contexts::check_none_selected(context, given.is_some() || !domain.is_empty())?;
     let found = srv_endpoints::find(context, &domain, &service, accepts_insecure).await?;
     if !found.is_empty() {
         return Ok(found);

@@ -97,6 +97,9 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         Some((name, password)) => (name.to_owned(), password.to_owned()),
         None => (argument, read_new_password(context).await?),
     };
+    if context.is_pintle && password.is_empty() {
+        return Err(refused(format!("The password after \"{name}:\" is empty; please give one")));
+    }
     warn_of_empty_password(context, &name, &password)?;
     let body = json!({ "user": name, "password": password });
     client.send_auth(context, "users", Method::PUT, &name, Some(body)).await?;

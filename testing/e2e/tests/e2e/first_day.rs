@@ -149,7 +149,7 @@ fn ambiguous_input_says_how_it_was_read() {
     check(
         r#"dev
         has 'Auth:    off' pintle status
-        has 'no wildcard' pintle grant app '/app/*'
+        refuses 'no wildcard' pintle grant app '/app/*'
         ETCDCTL_ENDPOINTS=$HOST:1,$HOST:2379 has 'authentication is off' pintle grant app /app/
         has 'TTL(90s)' pintle lock --ttl 1m30s job -- \
             sh -c 'pintle lease timetolive $(pintle lease list | tail -n 1)'
@@ -161,12 +161,14 @@ fn ambiguous_input_says_how_it_was_read() {
 }
 
 #[test]
-fn grant_can_be_repeated_and_warns_of_what_it_does_not_limit() {
+fn grant_can_be_repeated_and_refuses_what_it_would_not_do() {
     check(
         r#"dev
         has 'authentication is off' pintle grant other /other/
-        has '"/apple"' pintle grant other /app
-        has 'no password was set' pintle grant other /app --with-password
+        refuses '"/app-other/"' pintle grant other /app
+        refuses 'no password would be set' pintle grant other /app/ --with-password
+        [[ $(pintle role get other) != */app* ]]
+        refuses 'empty password' pintle grant new /new/ --with-password <<<''
         pintle user delete other; refuses 'a role other exists' pintle grant other /new/
         pintle role add ops; pintle user add bob --no-password; pintle user grant-role bob ops
         refuses 'rights would change too' pintle grant ops /secret/
@@ -188,6 +190,9 @@ fn only_the_name_pintle_reads_arguments_as_people_type_them() {
         "dev
         refuses Quote pintle put motd hello world
         pintle ctl put motd hello world
+        refuses --range pintle del a z
+        refuses --range pintle del --prefix ''
+        has hello pintle del --prefix '' --range --prev-kv
         has 'TTL(90s)' pintle lease grant 1m30s
         refuses 'bad TTL' pintle ctl lease grant 30s
         refuses 'unknown command' pintle ctl status

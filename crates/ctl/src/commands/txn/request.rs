@@ -1,5 +1,7 @@
 //! Requests such as `put key "value" --prev-kv`.
 
+use std::ffi::OsString;
+
 use pintle_cli::program::{Command, Program, Request};
 use pintle_proto::etcdserverpb::RequestOp;
 use pintle_proto::etcdserverpb::request_op::Request as Operation;
@@ -73,7 +75,7 @@ pub(super) async fn parse(context: &mut Context, line: &[u8]) -> Result<Option<R
         Kind::Put => Operation::RequestPut(put::put_request(&arguments, Vec::new())?),
         Kind::Del => {
             let request = del::delete_request(&arguments)?;
-            del::warn_before_range(context, &arguments).await?;
+            del::check_range(context, &arguments).await?;
             Operation::RequestDeleteRange(request)
         }
     };
@@ -82,9 +84,27 @@ pub(super) async fn parse(context: &mut Context, line: &[u8]) -> Result<Option<R
         (Kind::Put, [_, value, end, ..]) if end == "#" && is_unquoted_before(line, value, end) => {
             let problem =
                 "the text from # on is a comment and is not stored; put the value in quotes";
+            if context.is_pintle {
+                return Err(Error::invalid_input(problem));
+            }
             context.write_error_line(format!("Warning: {}", context.at_line(problem)))?;
         }
         (_, words) => check_argument_count(words).map_err(Error::invalid_input)?,
     }
+    if context.is_pintle && arguments.words.get(2).is_some_and(|word| word == "#") {
+        check_comment(&words)?;
+    }
     Ok(Some(RequestOp { request: Some(operation) }))
+}
+
+/// Refuses a flag in a comment, as in `put k "v" # --lease=1f`, because it would take effect.
+fn check_comment(words: &[OsString]) -> Result<(), Error> {
+    let mut comment = words.iter().skip_while(|word| *word != "#");
+    match comment.find(|word| matches!(word.as_encoded_bytes(), [b'-', _, ..])) {
+        Some(flag) => Err(Error::invalid_input(format!(
+            "the comment contains the flag {}; remove it, or put it in front of the #",
+            flag.display()
+        ))),
+        None => Ok(()),
+    }
 }
