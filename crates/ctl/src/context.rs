@@ -10,7 +10,8 @@ use pintle_print::{Printable, Style};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
 use tokio::time::Instant;
 
-use crate::settings::Settings;
+use crate::input::{max_text_bytes, too_large, without_byte_order_mark};
+use crate::settings::{self, Settings};
 use crate::streams::HiddenInput;
 use crate::{Error, Streams, context_check, contexts, environment};
 
@@ -28,10 +29,12 @@ pub(crate) struct Context {
     streams: Streams,
     /// The settings of clients, from the first use of one on.
     settings: Option<Settings>,
-    /// A description of the stored context that has set flags.
-    stored_context: Option<String>,
-    /// The name alone.
-    context_name: Option<String>,
+    /// Whether the variables and the stored context have set their flags.
+    has_all_flags: bool,
+    /// The stored context that has set flags.
+    stored_context: Option<contexts::AppliedContext>,
+    /// `--max-request-bytes`, or its default until all flags are set.
+    max_request_bytes: usize,
     /// The start of a line of standard input, if reading it was interrupted.
     partial_line: Vec<u8>,
     line_number: usize,
@@ -51,8 +54,9 @@ impl Context {
             variables,
             streams,
             settings: None,
+            has_all_flags: false,
             stored_context: None,
-            context_name: None,
+            max_request_bytes: settings::MAX_REQUEST_BYTES,
             partial_line: Vec::new(),
             line_number: 0,
             is_pintle: false,
@@ -102,13 +106,13 @@ impl Context {
 
     /// Returns a client that moves many keys in little memory, and the size of its largest request.
     pub(crate) async fn client_for_bulk(&mut self) -> Result<(ClusterClient, usize), Error> {
-        let max_send_bytes = self.settings().await?.max_send_bytes();
+        self.settings().await?;
         if !self.flags().is_given("max-recv-bytes")
             && let Some(settings) = &mut self.settings
         {
             settings.set_max_receive_bytes(MAX_BULK_RESPONSE_BYTES);
         }
-        Ok((self.client_with_call_timeout().await?, max_send_bytes))
+        Ok((self.client_with_call_timeout().await?, self.max_request_bytes))
     }
 
     /// Returns a client for all endpoints, whose calls take any time.
@@ -173,28 +177,44 @@ impl Context {
         (self.flags().is_given("command-timeout") && !limit.is_zero()).then_some(limit)
     }
 
+    /// Returns the size of the largest request. It does not ask for a password, so standard input
+    /// stays unread.
+    pub(crate) fn max_request_bytes(&mut self) -> Result<usize, Error> {
+        self.complete_flags()?;
+        Ok(self.max_request_bytes)
+    }
+
+    /// Sets the flags that were not given from the variables and the stored context, once.
+    fn complete_flags(&mut self) -> Result<(), Error> {
+        if self.has_all_flags {
+            return Ok(());
+        }
+        for problem in environment::apply(&self.variables, &mut self.arguments.flags)? {
+            self.write_error_line(problem)?;
+        }
+        let mut flags = self.flags().clone();
+        self.stored_context = contexts::apply(self, &mut flags)?;
+        self.max_request_bytes = settings::max_request_bytes(&flags);
+        self.arguments.flags = flags;
+        self.has_all_flags = true;
+        Ok(())
+    }
+
     /// Returns the settings for clients and output. The first call reads the variables, which may
     /// set flags.
     async fn settings(&mut self) -> Result<&Settings, Error> {
         if self.settings.is_none() {
-            for problem in environment::apply(&self.variables, &mut self.arguments.flags)? {
-                self.write_error_line(problem)?;
-            }
-            let mut flags = self.flags().clone();
-            let applied = contexts::apply(self, &mut flags)?;
-            self.stored_context = applied.as_ref().map(|applied| applied.source.clone());
-            self.context_name = applied.as_ref().map(|applied| applied.name.clone());
-            self.arguments.flags = flags;
+            self.complete_flags()?;
             if self.flags().bool("debug") {
                 self.write_error_line(environment::format_flags(self.flags()))?;
             }
             let settings = Settings::read(self).await;
             let settings = settings.map_err(|error| match &self.stored_context {
-                Some(source) => Error::with_code(error.code, format!("{} ({source})", error.text)),
+                Some(it) => Error::with_code(error.code, format!("{} ({})", error.text, it.source)),
                 None => error,
             })?;
-            if let Some(applied) = &applied {
-                context_check::check_variables(self, applied, &settings).await?;
+            if let Some(applied) = self.stored_context.clone() {
+                context_check::check_variables(self, &applied, &settings).await?;
             }
             return Ok(self.settings.insert(settings));
         }
@@ -208,12 +228,12 @@ impl Context {
 
     /// Returns the name of the stored context from which the settings in use come.
     pub(crate) fn context_name(&self) -> Option<&str> {
-        self.context_name.as_deref()
+        self.stored_context.as_ref().map(|applied| applied.name.as_str())
     }
 
     /// Returns what to check if an endpoint cannot be reached.
     pub(crate) fn address_source(&self) -> &str {
-        self.stored_context.as_deref().unwrap_or("--endpoints and the TLS flags")
+        self.stored_context.as_ref().map_or("--endpoints and the TLS flags", |it| &it.source)
     }
 
     /// Returns the options of the output.
@@ -254,10 +274,17 @@ impl Context {
 
     /// Reads a line of standard input, with its line break. The last line has none if it is
     /// incomplete, and is empty after the end of the input. Dropping the future loses no input.
+    /// Fails as soon as the line is too long for any request.
     pub(crate) async fn read_line(&mut self) -> Result<Vec<u8>, Error> {
-        self.streams.input.read_until(b'\n', &mut self.partial_line).await?;
+        let limit = max_text_bytes(self.max_request_bytes);
+        let room = limit.saturating_add(1).saturating_sub(self.partial_line.len());
+        let mut input = (&mut self.streams.input).take(room as u64);
+        input.read_until(b'\n', &mut self.partial_line).await?;
         self.line_number += 1;
-        crate::input::without_byte_order_mark(&std::mem::take(&mut self.partial_line))
+        if self.partial_line.len() > limit {
+            return Err(too_large(&self.at_line("the line"), self.max_request_bytes));
+        }
+        without_byte_order_mark(&std::mem::take(&mut self.partial_line))
             .ok_or_else(|| Error::invalid_input(self.at_line("this is UTF-16; save it as UTF-8")))
     }
 
@@ -266,11 +293,12 @@ impl Context {
         format!("standard input, line {}: {problem}", self.line_number)
     }
 
-    /// Reads all of standard input.
-    pub(crate) async fn read_to_end(&mut self) -> Result<Vec<u8>, Error> {
+    /// Reads all of standard input. Returns `None` as soon as it has more than `max_bytes`.
+    pub(crate) async fn read_to_end(&mut self, max_bytes: usize) -> Result<Option<Vec<u8>>, Error> {
         let mut input = Vec::new();
-        self.streams.input.read_to_end(&mut input).await?;
-        Ok(input)
+        let room = (max_bytes as u64).saturating_add(1);
+        (&mut self.streams.input).take(room).read_to_end(&mut input).await?;
+        Ok(Some(input).filter(|input| input.len() <= max_bytes))
     }
 
     /// Asks for a password, which the terminal does not show.

@@ -125,7 +125,7 @@ impl Contexts {
 }
 
 /// The context that a command uses.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct AppliedContext {
     pub(crate) name: String,
     /// Its name and file, for messages.
@@ -211,7 +211,7 @@ fn needs_current_context(context: &Context, flags: &Flags) -> bool {
 }
 
 /// Checks that [`apply`] would use no context, for a command of the v2 API, which cannot. The
-/// command might reach another cluster than the user expects, so `pintle` refuses, and etcdctl warns.
+/// command might reach an unexpected cluster, so `pintle` refuses, and etcdctl warns.
 pub(crate) fn check_none_selected(context: &mut Context, has_cluster: bool) -> Result<(), Error> {
     let name = match context.variable("ETCDCTL_CONTEXT") {
         Some(name) => Some(name.display().to_string()),

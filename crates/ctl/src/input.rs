@@ -1,5 +1,5 @@
 //! Checks of standard input. Guarantee: a command uses all of its input, or refuses it and names
-//! the line.
+//! the line. It stops reading when the input cannot fit into a request.
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -12,6 +12,25 @@ use crate::{Context, Error};
 /// The longest wait for the end of a complete input. A program may keep its pipe open until the
 /// command has answered.
 const END_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The end of a message about input that is too large.
+pub(crate) const RAISE_LIMIT: &str = "if the members accept more, raise --max-request-bytes";
+
+/// Returns the longest text that may describe a request of this size: a line of `txn`, or a key of
+/// `import`.
+pub(crate) fn max_text_bytes(max_request_bytes: usize) -> usize {
+    // A byte may be written as `\u0000`. The rest is for comments, and for large keys that an
+    // import leaves out: with the default limit, a value of 10 MiB still fits as base64.
+    max_request_bytes.saturating_mul(6).saturating_add(4 << 20)
+}
+
+/// Returns the error for input that does not fit into a request. The exit code is that of a request
+/// that is too large.
+pub(crate) fn too_large(subject: &str, max_request_bytes: usize) -> Error {
+    Error::failed(format!(
+        "{subject} is too large for a request of {max_request_bytes} bytes; {RAISE_LIMIT}"
+    ))
+}
 
 /// Returns a line without the byte-order mark of UTF-8; `None` if it has that of UTF-16. Joined
 /// files have marks in other lines than the first.

@@ -20,14 +20,66 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use pintle_proto::etcdserverpb::PutRequest;
 use pintle_proto::mvccpb::KeyValue;
-pub(crate) use reader::read;
+pub(crate) use reader::{ReadOptions, read};
 use serde::{Deserialize, Serialize};
 
 const VERSION: u64 = 1;
 
-/// The advice for a list whose values are not meant to be base64.
-pub(crate) const PLAIN_VALUES: &str = "If the values are plain text, run \
-    `jq 'map((.value, .Value | strings) |= @base64)' FILE | pintle import --overwrite -`";
+/// The meaning of the fields `key` and `value` in a file: `--encoding`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    /// Both are text, as in an export.
+    Text,
+    /// The key is text, and the value is base64.
+    Consul,
+    /// Both are base64, as in the output of etcdctl.
+    Base64,
+}
+
+impl Encoding {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        [Self::Text, Self::Consul, Self::Base64].into_iter().find(|it| it.name() == name)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Text => "text",
+            Self::Consul => "consul",
+            Self::Base64 => "base64",
+        }
+    }
+
+    /// Returns the encoding that the file shows, or that the user has given. It is never guessed
+    /// from the values: words such as `true` and `8080` are valid base64.
+    fn choose(of_file: Option<Self>, given: Option<Self>) -> Result<Self, String> {
+        match (of_file, given) {
+            (Some(of_file), Some(given)) if of_file != given => Err(format!(
+                "the file has the encoding {}, not {}: leave out --encoding",
+                of_file.name(),
+                given.name()
+            )),
+            (Some(encoding), _) | (_, Some(encoding)) => Ok(encoding),
+            (None, None) => {
+                Err("the list does not show how it is encoded. Add --encoding=text if \
+                                 keys and values are plain text, --encoding=consul if only the \
+                                 values are base64, or --encoding=base64 if both are"
+                    .to_owned())
+            }
+        }
+    }
+
+    fn decode(self, key: &str, value: &str) -> Result<PutRequest, String> {
+        let decode = |name, text: &str, is_base64| match is_base64 {
+            true => from_base64(name, text),
+            false => Ok(Bytes::copy_from_slice(text.as_bytes())),
+        };
+        Ok(PutRequest {
+            key: decode("key", key, self == Self::Base64)?,
+            value: decode("value", value, self != Self::Text)?,
+            ..PutRequest::default()
+        })
+    }
+}
 
 /// A part of a file.
 #[derive(Debug, PartialEq)]
@@ -37,8 +89,6 @@ pub(crate) enum Item {
     Key(PutRequest),
     /// The next key has flags, a namespace or a partition of Consul, for which there is no place.
     Flags,
-    /// The next value was decoded as base64, although its list may not be from Consul.
-    GuessedBase64,
     /// The next key has no value in the output of etcdctl: it is empty, or was not asked for.
     NoValue,
     /// The next key takes the place of an earlier one with its name, as in `consul kv import`,

@@ -3,7 +3,10 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt as _;
 
-/// A quoted text is not valid.
+/// The most words in a line. A request has a few, and each takes many times the memory of its text.
+const MAX_WORDS: usize = 10_000;
+
+/// A line cannot be split into words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidQuotes {
     #[error("invalid syntax")]
@@ -12,6 +15,8 @@ pub(crate) enum InvalidQuotes {
     NotClosed,
     #[error(r#"text follows a closing quote; write a quote as \" within double quotes"#)]
     TextAfterQuote,
+    #[error("the line has more than {MAX_WORDS} words; put quotes around a value with spaces")]
+    TooManyWords,
 }
 
 /// Splits a line into words. Text in single quotes is taken as it is; text in double quotes may
@@ -30,6 +35,9 @@ struct Word {
 fn split(mut line: &[u8]) -> Result<Vec<Word>, InvalidQuotes> {
     let mut words = Vec::new();
     while let Some((&first, rest)) = line.split_first() {
+        if words.len() > MAX_WORDS {
+            return Err(InvalidQuotes::TooManyWords);
+        }
         let end = match first {
             b'"' => closing_quote(rest),
             b'\'' => rest.iter().position(|byte| *byte == b'\''),
@@ -192,6 +200,7 @@ mod tests {
             let expected: Vec<OsString> = expected.iter().map(OsString::from).collect();
             assert_eq!(split_words(line.as_bytes()), Ok(expected), "{line}");
         }
+        assert_eq!(split_words(&b"a ".repeat(20_000)), Err(InvalidQuotes::TooManyWords));
         let binary = OsString::from_vec(vec![0xff, 0, b'x']);
         assert_eq!(split_words(br#""\xff\000x""#), Ok(vec![binary]));
         assert_eq!(split_words(br#""\u00e4\U0001F600""#), Ok(vec!["\u{e4}\u{1f600}".into()]));

@@ -10,7 +10,7 @@ use pintle_print::{Decode, Format, Style};
 use crate::{Context, Error, srv_endpoints};
 
 /// The size limits of messages without `--max-request-bytes` and `--max-recv-bytes`.
-const MAX_REQUEST_BYTES: usize = 2 << 20;
+pub(crate) const MAX_REQUEST_BYTES: usize = 2 << 20;
 const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
 /// The time limit for a connection with `--dial-timeout=0`, as in Go's gRPC library.
 const DEFAULT_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -38,10 +38,6 @@ impl Settings {
         if endpoints.is_empty() {
             endpoints = split_endpoints(flags.list("endpoints"));
         }
-        let limit = |name, default| match usize::try_from(flags.int(name)) {
-            Ok(0) | Err(_) => default,
-            Ok(bytes) => bytes,
-        };
         let (tls_info, by_default) = read_tls_info(context)?;
         let options = ChannelOptions {
             endpoints: endpoints.clone(),
@@ -50,8 +46,8 @@ impl Settings {
             keepalive_timeout: flags.duration("keepalive-timeout").to_std(),
             permit_without_stream: false,
             tls: tls(&tls_info, by_default, &["h2"])?,
-            max_send_bytes: limit("max-request-bytes", MAX_REQUEST_BYTES),
-            max_receive_bytes: limit("max-recv-bytes", MAX_RESPONSE_BYTES),
+            max_send_bytes: max_request_bytes(flags),
+            max_receive_bytes: size_limit(flags, "max-recv-bytes", MAX_RESPONSE_BYTES),
             problems: context.connection_problems.clone(),
         };
         let token = Some(flags.text("auth-jwt-token").to_owned()).filter(|it| !it.is_empty());
@@ -71,11 +67,6 @@ impl Settings {
     /// Returns the time limit for connecting and authenticating.
     pub(crate) fn dial_timeout(&self) -> Duration {
         self.options.dial_timeout
-    }
-
-    /// Returns the size of the largest request.
-    pub(crate) fn max_send_bytes(&self) -> usize {
-        self.options.max_send_bytes
     }
 
     /// Sets the size of the largest response, for the clients that are created from now on.
@@ -110,6 +101,18 @@ impl Settings {
     /// Returns the TLS options for HTTP/1.1.
     pub(crate) fn http_tls(&self) -> Result<DialOptions, Error> {
         tls(&self.tls_info, self.options.tls.by_default, &[])
+    }
+}
+
+/// Returns the size of the largest request.
+pub(crate) fn max_request_bytes(flags: &Flags) -> usize {
+    size_limit(flags, "max-request-bytes", MAX_REQUEST_BYTES)
+}
+
+fn size_limit(flags: &Flags, name: &str, default: usize) -> usize {
+    match usize::try_from(flags.int(name)) {
+        Ok(0) | Err(_) => default,
+        Ok(bytes) => bytes,
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod contexts;
 mod help;
+mod input_limits;
 mod make_mirror;
 mod other_commands;
 mod refusals;

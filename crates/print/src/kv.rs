@@ -46,7 +46,7 @@ macro_rules! printable {
             }
 
             fn decoded_json(&self, write_bytes: WriteBytes) -> Option<String> {
-                Some(json::decoded_message(self, write_bytes) + "\n")
+                Some(Self::mark_decoded(json::decoded_message(self, write_bytes)) + "\n")
             }
 
             fn protobuf(&self) -> Option<Vec<u8>> {
@@ -70,6 +70,15 @@ trait Write {
     fn to_table(&self, _hex: bool) -> Option<String> {
         None
     }
+
+    /// Marks JSON that was made with `--decode`, if `import` reads such replies: it would take text
+    /// for base64. The mark is in the header, so a filter that keeps the header keeps the mark too.
+    fn mark_decoded(json: String) -> String
+    where
+        Self: Sized,
+    {
+        json
+    }
 }
 
 /// A function that appends a key-value pair to plain text.
@@ -85,6 +94,14 @@ impl Write for RangeResponse {
         self.kvs.iter().for_each(|kv| pair_fields("", kv, hex, out));
         field(out, "More", self.more);
         field(out, "Count", self.count);
+    }
+
+    fn mark_decoded(mut json: String) -> String {
+        const START: &str = r#"{"header":{"#;
+        if json.strip_prefix(START).is_some_and(|fields| !fields.starts_with('}')) {
+            json.insert_str(START.len(), r#""decoded":true,"#);
+        }
+        json
     }
 
     /// Returns a table, which etcdctl does not have.

@@ -18,6 +18,7 @@ use self::batch::{Importer, LeaseRule, Outcome};
 use self::checked_file::{CheckedFile, Selection};
 use super::export::prefix_flag;
 use super::{Command, KEY_VALUE};
+use crate::key_file::{Encoding, ReadOptions};
 use crate::{Context, Error};
 
 const CONCURRENT_BATCHES: usize = 4;
@@ -33,6 +34,12 @@ pub(super) const COMMAND: Command = Command {
     flags: &[
         flag("dest-prefix", FlagKind::Path, "", "replaces --prefix, or the prefix of the export"),
         flag("dry-run", FlagKind::Bool, "", "only list what would change"),
+        flag(
+            "encoding",
+            FlagKind::Text,
+            "",
+            "of a list that you made: text, base64, or consul if only the values are base64",
+        ),
         flag("keep-existing", FlagKind::Bool, "", "keys with another value are no error"),
         flag(
             "leases",
@@ -61,6 +68,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         return Err(Error::bad_arguments("--overwrite and --keep-existing exclude each other"));
     }
     let leases = LeaseRule::parse(flags.text("leases"))?;
+    let encoding = parse_encoding(flags.text("encoding"))?;
     let is_json = match context.style().await?.format {
         Format::Simple => false,
         Format::Json => true,
@@ -68,14 +76,9 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     };
     let (prefix, dest_prefix) =
         (prefix_flag(context, "prefix")?, prefix_flag(context, "dest-prefix")?);
-    let (client, max_bytes) = context.client_for_bulk().await?;
-    let mut file = CheckedFile::read(&path, Selection { prefix, dest_prefix, max_bytes })?;
-    if overwrites && file.lacks_values {
-        return Err(Error::invalid_input(
-            "no key of the file has a value, as with `get --keys-only`, so --overwrite would erase \
-             the values. If they are meant to be empty, make the file with `export`",
-        ));
-    }
+    let (client, max_request_bytes) = context.client_for_bulk().await?;
+    let options = ReadOptions { encoding, max_request_bytes };
+    let mut file = CheckedFile::read(&path, options, Selection { prefix, dest_prefix })?;
     file.notes(leases).into_iter().try_for_each(|note| context.write_error_line(note))?;
     let writer = pintle_client::KeyWriter::new(client, is_dry_run);
     let importer = Importer { writer, lease_rule: leases, overwrites, is_dry_run };
@@ -87,6 +90,15 @@ async fn run(context: &mut Context) -> Result<(), Error> {
              or --keep-existing"
         ))),
         _ => Ok(()),
+    }
+}
+
+fn parse_encoding(name: &str) -> Result<Option<Encoding>, Error> {
+    match Encoding::parse(name) {
+        None if !name.is_empty() => Err(Error::bad_arguments(format!(
+            "--encoding must be text, base64 or consul, not {name:?}"
+        ))),
+        encoding => Ok(encoding),
     }
 }
 

@@ -5,6 +5,7 @@ use pintle_proto::etcdserverpb::PutRequest;
 
 use super::{Command, KEY_VALUE};
 use crate::go_number::parse_int;
+use crate::input::too_large;
 use crate::{Context, Error};
 
 /// `put`.
@@ -39,7 +40,10 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     }
     let reads_input = arguments.words.len() == 1 && !arguments.flags.bool("ignore-value");
     let input = match reads_input {
-        true => context.read_to_end().await?,
+        true => {
+            let limit = context.max_request_bytes()?;
+            context.read_to_end(limit).await?.ok_or_else(|| too_large("standard input", limit))?
+        }
         false => Vec::new(),
     };
     let request = put_request(&arguments, input)?;

@@ -4,10 +4,11 @@ mod compare;
 mod request;
 
 use pintle_cli::{FlagKind, flag};
+use pintle_proto::Message;
 use pintle_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
 use super::{Command, KEY_VALUE};
-use crate::input::{has_more_lines, name_line};
+use crate::input::{has_more_lines, name_line, too_large};
 use crate::{Context, Error};
 
 /// `txn`.
@@ -34,12 +35,13 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         return Err(Error::bad_arguments("txn command does not accept argument"));
     }
     let client = context.client_with_given_timeout().await?;
+    let mut size = RequestSize { bytes: 0, limit: context.max_request_bytes()? };
     prompt(context, "compares:")?;
-    let compare = read_compares(context).await?;
+    let compare = read_compares(context, &mut size).await?;
     prompt(context, "success requests (get, put, del):")?;
-    let success = read_requests(context).await?;
+    let success = read_requests(context, &mut size).await?;
     prompt(context, "failure requests (get, put, del):")?;
-    let failure = read_requests(context).await?;
+    let failure = read_requests(context, &mut size).await?;
     if has_more_lines(context, |line| line.starts_with(b"#")).await? {
         let problem = "text follows the third empty line, which ends the transaction";
         return Err(Error::invalid_input(context.at_line(problem)));
@@ -56,19 +58,47 @@ fn prompt(context: &mut Context, text: &str) -> Result<(), Error> {
     }
 }
 
-async fn read_compares(context: &mut Context) -> Result<Vec<Compare>, Error> {
+/// The size of the parts of a transaction that were read so far.
+struct RequestSize {
+    bytes: usize,
+    limit: usize,
+}
+
+impl RequestSize {
+    /// Counts a part, and fails if the transaction cannot be sent with it.
+    fn add(&mut self, context: &Context, part: &impl Message) -> Result<(), Error> {
+        self.bytes += part.encoded_len();
+        match self.bytes > self.limit {
+            true => Err(too_large(&context.at_line("the transaction"), self.limit)),
+            false => Ok(()),
+        }
+    }
+}
+
+async fn read_compares(
+    context: &mut Context,
+    size: &mut RequestSize,
+) -> Result<Vec<Compare>, Error> {
     let mut compares = Vec::new();
     while let Some(line) = next_line(context).await? {
-        compares.push(compare::parse(&line).map_err(|error| name_line(context, error))?);
+        let compare = compare::parse(&line).map_err(|error| name_line(context, error))?;
+        size.add(context, &compare)?;
+        compares.push(compare);
     }
     Ok(compares)
 }
 
-async fn read_requests(context: &mut Context) -> Result<Vec<RequestOp>, Error> {
+async fn read_requests(
+    context: &mut Context,
+    size: &mut RequestSize,
+) -> Result<Vec<RequestOp>, Error> {
     let mut requests = Vec::new();
     while let Some(line) = next_line(context).await? {
         let request = request::parse(context, &line).await;
-        requests.extend(request.map_err(|error| name_line(context, error))?);
+        if let Some(request) = request.map_err(|error| name_line(context, error))? {
+            size.add(context, &request)?;
+            requests.push(request);
+        }
     }
     Ok(requests)
 }

@@ -11,15 +11,105 @@ use serde::de::{
 };
 use serde_json::Value;
 
-use super::{Item, from_base64};
+use super::{Encoding, Item};
 
 /// The receiver of the parts of a file, and of their errors.
 type Take<'a> = dyn FnMut(Result<Item, String>) -> Result<(), String> + 'a;
 
 /// An element as `consul kv import` takes it: names are in any case, only the key is needed, and
 /// unknown fields beside a value are ignored.
-#[derive(Deserialize)]
 pub(super) struct ConsulKey(serde_json::Map<String, Value>);
+
+/// The fields of an element that have a meaning, beside `value`.
+const CONSUL_FIELDS: [&str; 4] = ["key", "flags", "namespace", "partition"];
+/// Fields of `get` and `export`. A list that was made from their output would lose its leases.
+const OTHER_FIELDS: [&str; 4] = ["mod_revision", "lease", "key_base64", "value_base64"];
+
+fn is_among(names: &[&str], field: &str) -> bool {
+    names.iter().any(|name| field.eq_ignore_ascii_case(name))
+}
+
+impl<'de> Deserialize<'de> for ConsulKey {
+    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_map(Self(serde_json::Map::new()))
+    }
+}
+
+/// Keeps no nested data, and of the unknown fields only the first name. As a [`Value`], the JSON
+/// of a wrong file would take many times its size.
+impl<'de> Visitor<'de> for ConsulKey {
+    type Value = Self;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("an object with a key and a value")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
+        let mut has_unknown = false;
+        while let Some(name) = fields.next_key::<String>()? {
+            let value = fields.next_value_seed(Scalar)?;
+            let is_known = [&CONSUL_FIELDS[..], &OTHER_FIELDS, &["value"]]
+                .iter()
+                .any(|names| is_among(names, &name));
+            if is_known || !has_unknown {
+                self.0.insert(name, value);
+            }
+            has_unknown |= !is_known;
+        }
+        Ok(self)
+    }
+}
+
+/// Reads any JSON, but returns an empty list for a list or an object.
+struct Scalar;
+
+impl<'de> DeserializeSeed<'de> for Scalar {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Value, D::Error> {
+        json.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Scalar {
+    type Value = Value;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Value, A::Error> {
+        IgnoredAny.visit_seq(list).map(|_| Value::Array(Vec::new()))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Value, A::Error> {
+        IgnoredAny.visit_map(object).map(|_| Value::Array(Vec::new()))
+    }
+}
 
 impl ConsulKey {
     fn field(&self, name: &str) -> Option<&Value> {
@@ -32,12 +122,8 @@ impl ConsulKey {
         text.ok_or_else(|| format!("the {name} must be in quotes"))
     }
 
-    fn to_put(&self) -> Result<PutRequest, String> {
-        // In these, the key is base64 too.
-        if ["mod_revision", "key_base64", "value_base64"]
-            .iter()
-            .any(|name| self.field(name).is_some())
-        {
+    fn check_fields(&self) -> Result<(), String> {
+        if OTHER_FIELDS.iter().any(|name| self.field(name).is_some()) {
             return Err(
                 "this list is not from Consul: import the original output instead".to_owned()
             );
@@ -46,40 +132,35 @@ impl ConsulKey {
             return Err("an element has no field \"key\"".to_owned());
         }
         // A misspelled name would erase the value that the key has.
-        let is_known = |field: &&String| {
-            ["key", "flags", "namespace", "partition"]
-                .iter()
-                .any(|name| field.eq_ignore_ascii_case(name))
-        };
         if !self.0.keys().any(|field| field.eq_ignore_ascii_case("value"))
-            && let Some(other) = self.0.keys().find(|field| !is_known(field))
+            && let Some(other) = self.0.keys().find(|field| !is_among(&CONSUL_FIELDS, field))
         {
             return Err(format!("an element has the unknown field {other:?}, and no \"value\""));
         }
-        let value = from_base64("value", self.text("value")?).map_err(|error| {
-            if self.field("flags").is_some() {
-                error
-            } else {
-                format!("{error}. {}", super::PLAIN_VALUES)
-            }
-        })?;
-        Ok(PutRequest { key: self.text("key")?.to_owned().into(), value, ..PutRequest::default() })
+        Ok(())
     }
 
-    pub(super) fn pass(self, take: &mut Take<'_>) -> Result<(), String> {
+    pub(super) fn pass(self, given: Option<Encoding>, take: &mut Take<'_>) -> Result<(), String> {
+        // Consul exports the flags of each key, also if they are 0.
+        let of_file = self.field("flags").map(|_| Encoding::Consul);
+        let encoding = match self.check_fields().and_then(|()| Encoding::choose(of_file, given)) {
+            Ok(encoding) => encoding,
+            Err(error) => return take(Err(error)),
+        };
         let is_set = |name| self.field(name).is_some_and(|value| value != 0 && value != "");
         if ["flags", "namespace", "partition"].into_iter().any(is_set) {
             take(Ok(Item::Flags))?;
         }
         if self.field("value").is_none() {
             take(Ok(Item::NoValue))?;
-        } else if self.field("flags").is_none() {
-            take(Ok(Item::GuessedBase64))?;
         }
-        let scope = ["partition", "namespace"]
-            .map(|name| self.field(name).filter(|_| is_set(name)).cloned());
-        take(Ok(Item::MayRepeat(scope)))?;
-        take(self.to_put().map(Item::Key))
+        if encoding == Encoding::Consul {
+            let scope = ["partition", "namespace"]
+                .map(|name| self.field(name).filter(|_| is_set(name)).cloned());
+            take(Ok(Item::MayRepeat(scope)))?;
+        }
+        let put = self.text("key").and_then(|key| encoding.decode(key, self.text("value")?));
+        take(put.map(Item::Key))
     }
 }
 
@@ -87,8 +168,7 @@ impl ConsulKey {
 #[serde(deny_unknown_fields, expecting = "an object with a key and a value")]
 struct EtcdctlKey {
     key: String,
-    #[serde(default)]
-    value: String,
+    value: Option<String>,
     #[serde(default)]
     lease: i64,
     #[serde(default, rename = "create_revision")]
@@ -100,33 +180,24 @@ struct EtcdctlKey {
 }
 
 impl EtcdctlKey {
-    fn pass(self, take: &mut Take<'_>) -> Result<(), String> {
-        if self.value.is_empty() {
+    /// Without an encoding, it tries base64, because the header may follow the keys.
+    fn pass(self, encoding: &Result<Encoding, String>, take: &mut Take<'_>) -> Result<(), String> {
+        if self.value.is_none() {
             take(Ok(Item::NoValue))?;
         }
-        take(from_base64("key", &self.key).and_then(|key| {
-            let value = from_base64("value", &self.value)?;
-            Ok(Item::Key(PutRequest { key, value, lease: self.lease, ..PutRequest::default() }))
-        }))
+        let value = self.value.unwrap_or_default();
+        let put = match encoding {
+            Ok(encoding) => encoding.decode(&self.key, &value),
+            Err(error) => Encoding::Base64.decode(&self.key, &value).map_err(|_| error.clone()),
+        };
+        take(put.map(|put| Item::Key(PutRequest { lease: self.lease, ..put })))
     }
 }
 
-/// A list whose elements are passed on as they are read.
-pub(super) struct List<'a, 'b, T> {
-    pass: fn(T, &mut Take<'_>) -> Result<(), String>,
-    take: &'a mut Take<'b>,
-}
+/// A list whose elements are passed to a function as they are read.
+pub(super) struct List<'a, T>(pub(super) &'a mut dyn FnMut(T) -> Result<(), String>);
 
-impl<'a, 'b, T> List<'a, 'b, T> {
-    pub(super) fn new(
-        pass: fn(T, &mut Take<'_>) -> Result<(), String>,
-        take: &'a mut Take<'b>,
-    ) -> Self {
-        Self { pass, take }
-    }
-}
-
-impl<'de, T: DeserializeOwned> DeserializeSeed<'de> for List<'_, '_, T> {
+impl<'de, T: DeserializeOwned> DeserializeSeed<'de> for List<'_, T> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
@@ -134,7 +205,7 @@ impl<'de, T: DeserializeOwned> DeserializeSeed<'de> for List<'_, '_, T> {
     }
 }
 
-impl<'de, T: DeserializeOwned> Visitor<'de> for List<'_, '_, T> {
+impl<'de, T: DeserializeOwned> Visitor<'de> for List<'_, T> {
     type Value = ();
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -143,14 +214,17 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for List<'_, '_, T> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
         while let Some(element) = list.next_element()? {
-            (self.pass)(element, self.take).map_err(A::Error::custom)?;
+            (self.0)(element).map_err(A::Error::custom)?;
         }
         Ok(())
     }
 }
 
 /// The reply that `etcdctl get` prints.
-pub(super) struct EtcdctlReply<'a, 'b>(pub(super) &'a mut Take<'b>);
+pub(super) struct EtcdctlReply<'a, 'b> {
+    pub(super) given: Option<Encoding>,
+    pub(super) take: &'a mut Take<'b>,
+}
 
 impl<'de> DeserializeSeed<'de> for EtcdctlReply<'_, '_> {
     type Value = ();
@@ -168,10 +242,19 @@ impl<'de> Visitor<'de> for EtcdctlReply<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut reply: A) -> Result<(), A::Error> {
+        let (mut of_file, mut has_keys) = (None, false);
         while let Some(field) = reply.next_key::<String>()? {
             match field.as_str() {
-                "kvs" => reply.next_value_seed(List::new(EtcdctlKey::pass, self.0))?,
-                "header" | "count" => _ = reply.next_value::<IgnoredAny>()?,
+                "header" => {
+                    of_file = reply.next_value::<Header>()?.encoding().map_err(A::Error::custom)?;
+                }
+                "kvs" => {
+                    let encoding = Encoding::choose(of_file, self.given);
+                    let mut pass = |key: EtcdctlKey| key.pass(&encoding, self.take);
+                    reply.next_value_seed(List(&mut pass))?;
+                    has_keys = true;
+                }
+                "count" => _ = reply.next_value::<IgnoredAny>()?,
                 "more" if !reply.next_value::<bool>()? => {}
                 "more" => {
                     return Err(A::Error::custom("keys are missing: get them without --limit"));
@@ -179,6 +262,30 @@ impl<'de> Visitor<'de> for EtcdctlReply<'_, '_> {
                 other => return Err(A::Error::unknown_field(other, &["kvs"])),
             }
         }
+        if has_keys {
+            Encoding::choose(of_file, self.given).map_err(A::Error::custom)?;
+        }
         Ok(())
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "the header of a reply")]
+struct Header {
+    cluster_id: Option<IgnoredAny>,
+    /// The mark of `--decode`.
+    decoded: Option<IgnoredAny>,
+}
+
+impl Header {
+    /// Returns the encoding that the header shows. Only a whole header does: the mark is missing in
+    /// one that was cut down, and in those within the reply of a txn.
+    fn encoding(self) -> Result<Option<Encoding>, &'static str> {
+        if self.decoded.is_some() {
+            return Err(
+                "this is the output of --decode: make the file without it, or with `export`",
+            );
+        }
+        Ok(self.cluster_id.map(|_| Encoding::Base64))
     }
 }

@@ -7,15 +7,26 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use serde::de::DeserializeSeed as _;
 
 use super::foreign::{ConsulKey, EtcdctlReply, List};
-use super::{Item, Line};
+use super::{Encoding, Item, Line};
+use crate::input::{RAISE_LIMIT, max_text_bytes};
 
 /// The part of a file in which its first field begins.
 const START_BYTES: u64 = 4096;
+
+/// The flags that say how a file is read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadOptions {
+    /// `--encoding`.
+    pub(crate) encoding: Option<Encoding>,
+    /// The size of the largest request. It limits the text of each key, and not that of the file.
+    pub(crate) max_request_bytes: usize,
+}
 
 /// Passes the parts of a file to `take`, each with the line in which it ends. The error, which may
 /// be one of `take`, begins with its line.
 pub(crate) fn read(
     file: impl Read,
+    ReadOptions { encoding: given, max_request_bytes }: ReadOptions,
     mut take: impl FnMut(u64, Item) -> Result<(), String>,
 ) -> Result<(), String> {
     // PowerShell writes UTF-16 for `>`.
@@ -25,12 +36,15 @@ pub(crate) fn read(
         .take(START_BYTES)
         .read_to_end(&mut start)
         .map_err(|it| pintle_goformat::os_error_text(&it))?;
-    let line = Cell::new(1);
-    let text = LineCounter { text: BufReader::new(start.chain(file)), line: &line, last_byte: 0 };
+    let max_bytes = max_text_bytes(max_request_bytes);
+    let (line, room) = (Cell::new(1), Cell::new(max_bytes));
+    let text = BufReader::new(start.chain(file));
+    let text = CountingReader { text, line: &line, room: &room, last_byte: 0 };
     let mut json = serde_json::Deserializer::from_reader(text);
     // The parser reads on after an error, so the line is noted here.
     let failed_line = Cell::new(None);
     let mut take = |item: Result<Item, String>| {
+        room.set(max_bytes);
         item.and_then(|item| take(line.get(), item))
             .inspect_err(|_| failed_line.set(Some(line.get())))
     };
@@ -38,12 +52,16 @@ pub(crate) fn read(
     let read = match (start.trim_ascii_start().first(), first_field) {
         (None, _) => return Err("the file is empty".to_owned()),
         (Some(b'['), _) => {
-            List::new(ConsulKey::pass, &mut take).deserialize(&mut json).and_then(|()| json.end())
+            let mut pass = |key: ConsulKey| key.pass(given, &mut take);
+            List(&mut pass).deserialize(&mut json).and_then(|()| json.end())
         }
         (Some(b'{'), Some(b"header" | b"kvs" | b"count")) => {
-            EtcdctlReply(&mut take).deserialize(&mut json).and_then(|()| json.end())
+            EtcdctlReply { given, take: &mut take }.deserialize(&mut json).and_then(|()| json.end())
         }
-        (Some(b'{'), _) => read_lines(json.into_iter(), &mut take),
+        (Some(b'{'), _) => {
+            Encoding::choose(Some(Encoding::Text), given)?;
+            read_lines(json.into_iter(), &mut take)
+        }
         _ => {
             return Err(
                 "line 1: this is not the JSON of `export`, `get -w json` or `consul kv export`"
@@ -81,17 +99,26 @@ fn read_lines(
 }
 
 /// Passes a text on byte by byte, as the parser reads it, and notes the line of the last one.
-struct LineCounter<'a, R> {
+struct CountingReader<'a, R> {
     text: R,
     line: &'a Cell<u64>,
+    /// The number of bytes within which the next part of the file must end. The parser keeps a
+    /// whole part in memory.
+    room: &'a Cell<usize>,
     last_byte: u8,
 }
 
-impl<R: BufRead> Read for LineCounter<'_, R> {
+impl<R: BufRead> Read for CountingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some((&byte, first)) = self.text.fill_buf()?.first().zip(buffer.first_mut()) else {
             return Ok(0);
         };
+        let Some(room) = self.room.get().checked_sub(1) else {
+            return Err(io::Error::other(format!(
+                "the entry is too large for a request; {RAISE_LIMIT}"
+            )));
+        };
+        self.room.set(room);
         self.text.consume(1);
         if self.last_byte == b'\n' || (self.last_byte == b'\r' && byte != b'\n') {
             self.line.set(self.line.get() + 1);

@@ -3,6 +3,7 @@
 use http::Method;
 use pintle_cli::{Flag, FlagKind, flag};
 use pintle_client::V2Node;
+use pintle_v2store::MAX_FORM_LEN;
 
 use super::client::{Client, KeysReply};
 use super::{failed, reply};
@@ -223,7 +224,10 @@ async fn write(
 
 /// Reads all of standard input. The JSON replies of the v2 API cannot hold other bytes than UTF-8.
 async fn read_value(context: &mut Context) -> Result<String, Error> {
-    String::from_utf8(context.read_to_end().await?).map_err(|error| {
+    let input = context.read_to_end(MAX_FORM_LEN).await?.ok_or_else(|| {
+        failed(1, format!("standard input has more than the {MAX_FORM_LEN} bytes of a v2 request"))
+    })?;
+    String::from_utf8(input).map_err(|error| {
         let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
         let line = valid.filter(|byte| **byte == b'\n').count() + 1;
         let problem = "a v2 value must be UTF-8; convert it, or encode it with base64";

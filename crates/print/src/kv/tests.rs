@@ -137,7 +137,7 @@ fn keys_and_values_can_be_decoded() {
         let out = Style { format, decode, hex: false }.print(&reply).unwrap();
         String::from_utf8(out).unwrap()
     };
-    let start = "{\"header\":{\"cluster_id\":16128400632968936350,\"member_id\":\
+    let start = "{\"header\":{\"decoded\":true,\"cluster_id\":16128400632968936350,\"member_id\":\
                  17010963214147749224,\"revision\":69,\"raft_term\":2},\"kvs\":[{\
                  \"key\":{\"base64\":\"Yv4KJyI=\"},\"create_revision\":60,\"mod_revision\":60,\
                  \"version\":1,\"value\":{\"base64\":\"YQD/CiJxIjwmPuKAqA==\"},\

@@ -153,10 +153,11 @@ fn ambiguous_input_says_how_it_was_read() {
         ETCDCTL_ENDPOINTS=$HOST:1,$HOST:2379 has 'authentication is off' pintle grant app /app/
         has 'TTL(90s)' pintle lock --ttl 1m30s job -- \
             sh -c 'pintle lease timetolive $(pintle lease list | tail -n 1)'
-        echo '[{"key":"port","value":"8080"}]' >guessed.json
-        has 'decoded from base64' pintle import guessed.json
-        echo '[{"key":"host","value":"a.example"}]' >plain.json
-        refuses 'If the values are plain text' pintle import plain.json"#,
+        echo '[{"key":"port","value":"8080"}]' >list.json
+        refuses --encoding=text pintle import list.json
+        pintle import list.json --encoding=text; [[ $(pintle get port --print-value-only) = 8080 ]]
+        pintle get port -w json --decode text >decoded.json
+        refuses 'output of --decode' pintle import decoded.json"#,
     );
 }
 

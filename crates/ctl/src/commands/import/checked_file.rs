@@ -16,17 +16,19 @@ use pintle_proto::etcdserverpb::PutRequest;
 
 use super::batch::LeaseRule;
 use crate::Error;
-use crate::key_file::{self, Item};
+use crate::key_file::{self, Item, ReadOptions};
 
 /// The limits of a transaction. A server accepts 128 operations and 1.5 MiB by default.
 const BATCH_KEYS: usize = 128;
 const BATCH_BYTES: u64 = 256 << 10;
 
-/// `--prefix`, `--dest-prefix`, and the size of the largest request.
+const NO_VALUES: &str = "no key has a value, as with `get --keys-only`. If the values are meant \
+                         to be empty, make the file with `export`, or give each key \"value\":\"\"";
+
+/// `--prefix` and `--dest-prefix`.
 pub(super) struct Selection {
     pub(super) prefix: Option<Bytes>,
     pub(super) dest_prefix: Option<Bytes>,
-    pub(super) max_bytes: usize,
 }
 
 impl Selection {
@@ -59,16 +61,17 @@ pub(super) struct CheckedFile {
     unselected: u64,
     with_lease: u64,
     with_flags: u64,
-    guessed: u64,
-    /// Whether it looks like the output of `get --keys-only`.
-    pub(super) lacks_values: bool,
     /// The first key that is moved, and its new name.
     first_move: Option<[Bytes; 2]>,
 }
 
 impl CheckedFile {
     /// Reads a file, or standard input for `-`.
-    pub(super) fn read(path: &[u8], selection: Selection) -> Result<Self, Error> {
+    pub(super) fn read(
+        path: &[u8],
+        options: ReadOptions,
+        selection: Selection,
+    ) -> Result<Self, Error> {
         let name =
             if path == b"-" { "standard input".into() } else { String::from_utf8_lossy(path) };
         let input: io::Result<Box<dyn Read>> = match path {
@@ -77,23 +80,26 @@ impl CheckedFile {
         };
         let checked = input
             .map_err(|it| pintle_goformat::os_error_text(&it))
-            .and_then(|it| Self::check(it, &selection));
+            .and_then(|it| Self::check(it, options, &selection));
         checked.map_err(|text| Error::invalid_input(format!("{name}: {text}. Nothing was written")))
     }
 
-    fn check(input: impl Read, selection: &Selection) -> Result<Self, String> {
+    fn check(
+        input: impl Read,
+        options: ReadOptions,
+        selection: &Selection,
+    ) -> Result<Self, String> {
         let mut puts = BufWriter::new(tempfile::tempfile().map_err(temporary_file_error)?);
         let (progress, hasher) =
             (Progress::new("Checking keys", Unit::Items, None), RandomState::new());
         let (mut exported, mut hashes) = (Bytes::new(), Vec::new());
         let (mut unselected, mut with_lease, mut with_flags) = (0, 0, 0);
-        let (mut without_value, mut guessed, mut first_move) = (0, 0, None);
+        let (mut without_value, mut first_move) = (0, None);
         let (mut scope, mut scopes, mut occurrences) = (None, HashMap::new(), HashMap::new());
-        key_file::read(input, |line, item| {
+        key_file::read(input, options, |line, item| {
             match item {
                 Item::Header(prefix) => exported = prefix,
                 Item::Flags => with_flags += 1,
-                Item::GuessedBase64 => guessed += 1,
                 Item::NoValue => without_value += 1,
                 Item::MayRepeat(own) => scope = Some(hasher.hash_one(own)),
                 Item::End => {}
@@ -103,7 +109,7 @@ impl CheckedFile {
                         unselected += 1;
                         return Ok(());
                     };
-                    if key.len() + put.value.len() > selection.max_bytes {
+                    if key.len() + put.value.len() > options.max_request_bytes {
                         return Err(format!("{} is larger than --max-request-bytes", quote(&key)));
                     }
                     if first_move.is_none() && key != put.key {
@@ -130,7 +136,9 @@ impl CheckedFile {
         if keys == 0 && unselected > 0 {
             return Err(format!("none of its {unselected} keys begins with --prefix"));
         }
-        let lacks_values = keys > 0 && without_value == keys + repeated + unselected;
+        if keys > 0 && without_value == keys + repeated + unselected {
+            return Err(NO_VALUES.to_owned());
+        }
         Ok(Self {
             puts,
             keys,
@@ -139,22 +147,16 @@ impl CheckedFile {
             unselected,
             with_lease,
             with_flags,
-            guessed,
-            lacks_values,
             first_move,
         })
     }
 
     /// Returns a sentence for each kind of key that is not simply copied.
     pub(super) fn notes(&self, leases: LeaseRule) -> Vec<String> {
-        let guess = "have values that are decoded from base64, as in an export of Consul";
-        let guess = format!("{guess}. {}", key_file::PLAIN_VALUES);
         let kinds = [
-            (self.guessed, guess.as_str()),
             (self.unselected, "do not begin with --prefix, and are left out"),
             (self.repeated, "occur again later in the file, and get the later value"),
             (self.with_flags, "have flags or a namespace of Consul, which are not imported"),
-            (if self.lacks_values { self.keys } else { 0 }, "have no value, as with --keys-only"),
             (self.with_lease, leases.description()),
         ];
         let present = kinds.into_iter().filter(|(count, _)| *count > 0);
@@ -207,16 +209,29 @@ fn temporary_file_error(error: io::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::key_file::Encoding;
+
+    fn check(text: &str, encoding: Encoding) -> Result<CheckedFile, String> {
+        let options = ReadOptions { encoding: Some(encoding), max_request_bytes: 100 };
+        CheckedFile::check(text.as_bytes(), options, &Selection { prefix: None, dest_prefix: None })
+    }
 
     #[test]
-    fn the_last_value_of_a_key_counts_in_a_file_for_consul() {
+    fn the_last_value_of_a_key_counts_only_in_a_file_for_consul() {
         let text = r#"[{"key":"a","value":"MQ=="}, {"key":"a","value":"Mg=="}]"#;
-        let all = Selection { prefix: None, dest_prefix: None, max_bytes: 100 };
-        let mut file = CheckedFile::check(text.as_bytes(), &all).unwrap();
+        let mut file = check(text, Encoding::Consul).unwrap();
         assert_eq!((file.keys, file.repeated), (1, 1));
         let batch = file.next_batch().unwrap().unwrap();
         assert_eq!(Vec::from_iter(batch.into_iter().map(|put| put.value)), ["2"]);
+        assert!(check(text, Encoding::Text).err().unwrap().contains("is repeated"));
         let text = r#"[{"key":"a","namespace":"prod"}, {"key":"a","namespace":"test"}]"#;
-        assert!(CheckedFile::check(text.as_bytes(), &all).err().unwrap().contains("is repeated"));
+        assert!(check(text, Encoding::Consul).err().unwrap().contains("is repeated"));
+    }
+
+    #[test]
+    fn a_file_without_any_value_is_refused() {
+        let file = |more| format!(r#"{{"kvs":[{{"key":"YQ=="}},{{"key":"Yg=="{more}}}]}}"#);
+        assert_eq!(check(&file(""), Encoding::Base64).err().unwrap(), NO_VALUES);
+        assert_eq!(check(&file(r#","value":"""#), Encoding::Base64).unwrap().keys, 2);
     }
 }

@@ -54,7 +54,7 @@ fn an_import_checks_first_overwrites_only_on_request_and_can_be_repeated() {
     assert_fails(run(&member, "import - --prefix=typo", &lines(1)), "none of its 1 keys");
     ok(&member, "put a/0001 mine");
     let keys_only = ok(&member, "get a/0001 --keys-only -w json");
-    assert_fails(run(&member, "import - --overwrite", &keys_only), "would erase");
+    assert_fails(run(&member, "import - --overwrite", &keys_only), "no key has a value");
     let listed = run(&member, "import - --dry-run", &lines(2)).stdout;
     assert!(
         listed.starts_with("create \"a/0000\"\ndiffers \"a/0001\"\nWould create 1 "),
