@@ -9,9 +9,9 @@ use crate::{Cluster, members};
 
 /// The remedy for members that disagree. Two of three can have lost the same write.
 pub(crate) const RECONCILE: &str = "remove no member, since each may have the only copy of a \
-    write. Stop the clients, run `pintle snapshot save` for each member, and compare the files \
-    with `pintle dump-db iterate-bucket FILE key --decode`. Restore all members from the best \
-    one into new directories, and put the keys that it lacks";
+    write. Stop the clients, run `pintle snapshot save --allow-incomplete` for each member, and \
+    compare the files with `pintle dump-db iterate-bucket FILE key --decode`. Restore all members \
+    from the best one into new directories, and put the keys that it lacks";
 
 /// The remedy for a member that is down. The others cannot tell that they have lost a write.
 pub(crate) const START: &str = "start it, or check its client URL and its disk. Copy its data \

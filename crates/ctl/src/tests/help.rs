@@ -18,6 +18,7 @@ const OWN: &[&str] = &[
     "takeover",
     "top",
     "undelete",
+    "--allow-incomplete",
     "--drain",
     "--kill-on-loss",
     "--resync",

@@ -3,9 +3,14 @@
 //! The guarantee: exit code 0 means that the target has a whole snapshot with a correct checksum,
 //! and with valid pages unless it is a stream. A command that fails leaves an older plain file as
 //! it was, whatever other commands do.
+//!
+//! Under the name `pintle`, exit code 0 also means that the snapshot has all writes that were
+//! acknowledged before the command began, and that no keys of the v2 API were seen. If some were,
+//! the snapshot is saved and the exit code is 1. `--allow-incomplete` gives both up.
 
 mod part_file;
 mod target;
+mod up_to_date;
 
 use std::future::pending;
 use std::io::{self, Write as _};
@@ -13,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pintle_cli::{FlagKind, flag};
 use pintle_client::Stream;
 use pintle_diagnose::v2_keys;
 use pintle_env::BulkWriter;
@@ -32,6 +38,8 @@ use crate::{Context, Error};
 use part_file::{PartFile, ignore_unsupported};
 use target::Target;
 
+/// The flag that accepts the data of a member that is cut off, and the lack of its v2 keys.
+const ALLOW_INCOMPLETE: &str = "allow-incomplete";
 /// The longest time by which the question for v2 keys delays the end of the command.
 const V2_TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The number of bytes that are written at once, and how many such buffers wait for the disk.
@@ -47,6 +55,13 @@ pub(in crate::commands) const SNAPSHOT: Command = Command {
         Command {
             usage: "save <filename>",
             short: "Downloads a backup of one member's db file",
+            flags: &[flag(
+                ALLOW_INCOMPLETE,
+                FlagKind::Bool,
+                "",
+                "accept a member that is not up to date, or that has keys of the v2 API, which a \
+                 snapshot lacks; only the name pintle needs this",
+            )],
             run: Some(|context| Box::pin(save(context))),
             ..Command::EMPTY
         },
@@ -55,21 +70,6 @@ pub(in crate::commands) const SNAPSHOT: Command = Command {
     ],
     ..Command::EMPTY
 };
-
-/// Chooses among the members of a context. One that is cut off would give an outdated snapshot.
-async fn first_with_quorum(context: &mut Context, endpoints: Vec<String>) -> Result<String, Error> {
-    let mut reasons = String::new();
-    for endpoint in endpoints {
-        let read =
-            async { Ok::<_, Error>(context.client_for(&endpoint).await?.get("health").await?) };
-        match read.await {
-            Ok(_) => return Ok(endpoint),
-            Err(error) => reasons += &format!("\n  {endpoint}: {}", error.text),
-        }
-    }
-    let remedy = "name one with --endpoints to save what it has";
-    Err(Error::interrupted(format!("no member confirms that it is up to date; {remedy}{reasons}")))
-}
 
 async fn save(context: &mut Context) -> Result<(), Error> {
     let [path] = context.arguments().words.as_slice() else {
@@ -80,7 +80,7 @@ async fn save(context: &mut Context) -> Result<(), Error> {
         context.flags().is_given("endpoints") || context.variable("ETCDCTL_ENDPOINTS").is_some();
     let mut endpoints = context.endpoints().await?;
     if endpoints.len() > 1 && !is_given && context.context_name().is_some() {
-        endpoints = vec![first_with_quorum(context, endpoints).await?];
+        endpoints = vec![up_to_date::first_member(context, endpoints).await?];
     }
     let [endpoint] = endpoints.as_slice() else {
         let endpoints = endpoints.join(" ");
@@ -92,31 +92,41 @@ async fn save(context: &mut Context) -> Result<(), Error> {
     let deadline = context.flags().is_given("command-timeout").then(|| context.deadline());
     let mut signals = Signals::new()?;
     let Saved { version, is_stdout } = tokio::select! {
-        saved = download(context, endpoint, &path) => saved?,
+        // At the deadline, the check of the member has the better message.
+        biased;
+        saved = download(context, endpoint, &path, deadline) => saved?,
         () = wait_until(deadline) => return Err(Error::interrupted("context deadline exceeded")),
         code = signals.next() => return Err(Error::with_code(code, "interrupted")),
     };
     // The backup is complete, so neither the deadline nor a signal is an error.
-    tokio::select! {
-        warned = warn_of_v2_keys(context, endpoint) => warned?,
-        () = wait_until(deadline) => {}
-        _ = signals.next() => {}
-    }
+    let tls = context.http_tls().await?;
+    let has_v2_keys = tokio::select! {
+        is_in_use = v2_keys::is_in_use(endpoint, tls, V2_TIME_LIMIT) => is_in_use,
+        () = wait_until(deadline) => false,
+        _ = signals.next() => false,
+    };
     let mut lines = vec![format!("Snapshot saved at {}", path.display())];
     lines.extend((!version.is_empty()).then(|| format!("Server version {version}")));
     match is_stdout {
-        true => context.write_error_line(lines.join("\n")),
-        false => context.write_line(lines.join("\n")),
+        true => context.write_error_line(lines.join("\n"))?,
+        false => context.write_line(lines.join("\n"))?,
     }
+    if has_v2_keys { report_v2_keys(context) } else { Ok(()) }
 }
 
-async fn warn_of_v2_keys(context: &mut Context, endpoint: &str) -> Result<(), Error> {
-    let tls = context.http_tls().await?;
-    if !v2_keys::is_in_use(endpoint, tls, V2_TIME_LIMIT).await {
-        return Ok(());
-    }
+/// Returns whether it is an error if the snapshot lacks data of the cluster.
+fn must_be_complete(context: &Context) -> bool {
+    context.is_pintle && !context.flags().bool(ALLOW_INCOMPLETE)
+}
+
+fn report_v2_keys(context: &mut Context) -> Result<(), Error> {
     let text = "the member has keys or users of the v2 API, which are not in a snapshot. Save them \
                 on its host with `ETCDCTL_API=2 etcdctl backup --data-dir DIR --backup-dir NEW`";
+    if must_be_complete(context) {
+        context.flush()?;
+        let remedy = format!("Add --{ALLOW_INCOMPLETE} to accept a snapshot without them");
+        return Err(Error::failed(format!("the file is saved, but {text}. {remedy}")));
+    }
     context.write_error_line(Object::new().string("level", "warn").string("msg", text).finish())
 }
 
@@ -129,13 +139,24 @@ struct Saved {
     is_stdout: bool,
 }
 
-/// Saves a snapshot.
-async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<Saved, Error> {
+/// Saves a snapshot. `deadline` is that of the whole command, if it has one.
+async fn download(
+    context: &mut Context,
+    endpoint: &str,
+    path: &Path,
+    deadline: Option<Instant>,
+) -> Result<Saved, Error> {
     let target = open_target(path).await?;
     let (client, time_limit) = context.new_client_for(endpoint).await?;
     client.log_in(time_limit).await.map_err(|error| Error::interrupted(Error::from(error).text))?;
     // This limits the time to connect, not that of the snapshot. etcdctl would wait forever.
-    let client = client.with_deadline(Instant::now() + time_limit);
+    let limit_connecting = || client.clone().with_deadline(Instant::now() + time_limit);
+    if must_be_complete(context) {
+        // It shares the connection of the download, so a balancer sends both to the same member.
+        let deadline = deadline.unwrap_or_else(|| context.deadline());
+        up_to_date::check(context, &limit_connecting(), endpoint, deadline).await?;
+    }
+    let client = limit_connecting();
     let (part, output, is_stdout) = match target {
         Target::Stream { file, is_stdout } => (None, Output::Stream(file), is_stdout),
         Target::File(path) => {

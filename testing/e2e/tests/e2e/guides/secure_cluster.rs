@@ -57,7 +57,7 @@ systemctl stop pintle; says 'no answer'
 pintle snapshot save saved.db
 ssh root@10.0.0.2 systemctl stop pintle; says 'needs 2 of the 3'
 if pintle snapshot save outdated.db --command-timeout 1s; then exit 1; fi
-pintle --endpoints https://10.0.0.3:2379 snapshot save last.db
+pintle --endpoints https://10.0.0.3:2379 snapshot save last.db --allow-incomplete
 ssh root@10.0.0.3 systemctl stop pintle; says 'Connection refused'
 "#;
 
