@@ -100,7 +100,7 @@ fn run_utl(name: &str, arguments: Arguments) -> ExitCode {
         false => LogConfig::console(),
     });
     let mut output = pintle_print::terminal::escape_if_terminal(std::io::stdout());
-    let Err((code, text)) = pintle_utl::run_parsed(name, arguments, &mut output) else {
+    let Err((code, text)) = pintle_utl::run_parsed(name, arguments, true, &mut output) else {
         return ExitCode::SUCCESS;
     };
     eprintln!("Error: {text}");

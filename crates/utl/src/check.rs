@@ -117,7 +117,7 @@ impl MemberDirs {
     fn restore_db(&self) -> String {
         replace_or(&format!(
             "restore the keys, without the latest changes, and start it with NEW_DIR: `pintle \
-             snapshot restore {} --skip-hash-check --safe --data-dir NEW_DIR`",
+             snapshot restore {} --skip-hash-check --data-dir NEW_DIR`",
             self.db.display()
         ))
     }
@@ -125,7 +125,7 @@ impl MemberDirs {
 
 /// Returns how to replace a member that has lost its db file.
 fn restore_backup() -> String {
-    replace_or("restore a backup: `pintle snapshot restore BACKUP --safe --data-dir NEW_DIR`")
+    replace_or("restore a backup: `pintle snapshot restore BACKUP --data-dir NEW_DIR`")
 }
 
 fn replace_or(otherwise: &str) -> String {

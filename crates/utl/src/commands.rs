@@ -93,6 +93,8 @@ pub(crate) static PROGRAM: Program<Run> = Program {
 pub(crate) struct Context<'a> {
     pub(crate) arguments: Arguments,
     pub(crate) opener: DbOpener,
+    /// Whether the command runs under the name `pintle`, and not as etcdutl.
+    pub(crate) is_pintle: bool,
     pub(crate) output: &'a mut dyn Write,
 }
 

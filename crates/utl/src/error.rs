@@ -29,6 +29,20 @@ pub enum Error {
     /// A db file is damaged, or does not fit its log. Has the reason.
     #[error("{0}")]
     UnusableDb(String),
+    /// The db file of a member lacks committed writes that are in its log.
+    #[error(
+        "{} lacks committed writes that are in the log beside it, as after a crash or while its \
+         member runs. A copy of the file in another directory restores as it is, without them. To \
+         keep them, save a snapshot if the member runs, or else use `pintle recover {} --data-dir \
+         NEW_DIR`",
+        .db.display(), pintle_restore::quote_for_shell(&.dir.to_string_lossy())
+    )]
+    LaggingDb {
+        /// The db file.
+        db: PathBuf,
+        /// The directory to recover from.
+        dir: PathBuf,
+    },
     /// The members or the keys of the v2 API in a snapshot file cannot be read.
     #[error(transparent)]
     SnapshotData(#[from] pintle_state::SnapshotDataError),

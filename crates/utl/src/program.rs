@@ -45,7 +45,7 @@ pub fn run_with(
         }
     };
     let opener = DbOpener { disk, lock_timeout: lock_timeout(&arguments) };
-    let result = run(&mut Context { arguments, opener, output: &mut *output });
+    let result = run(&mut Context { arguments, opener, is_pintle: false, output: &mut *output });
     let result = result.and_then(|()| output.flush().map_err(Failure::from));
     let Err(failure) = result else { return 0 };
     let _ = match &failure {
@@ -59,10 +59,12 @@ pub fn run_with(
 }
 
 /// Runs the command with this name, such as `snapshot status`, for a caller that has parsed its
-/// arguments. An error has the exit code.
+/// arguments. With `is_pintle`, it has the defaults of `pintle COMMAND` and not those of etcdutl.
+/// An error has the exit code.
 pub fn run_parsed(
     name: &str,
     arguments: Arguments,
+    is_pintle: bool,
     output: &mut dyn Write,
 ) -> Result<(), (u8, String)> {
     let mut command = Some(&PROGRAM.root);
@@ -72,7 +74,7 @@ pub fn run_parsed(
     let run = command.and_then(|command| command.run);
     let run = run.ok_or_else(|| (1, format!("there is no command {name:?}")))?;
     let opener = DbOpener { disk: Arc::new(RealDisk), lock_timeout: lock_timeout(&arguments) };
-    let result = run(&mut Context { arguments, opener, output: &mut *output });
+    let result = run(&mut Context { arguments, opener, is_pintle, output: &mut *output });
     let result = result.and_then(|()| output.flush().map_err(Failure::from));
     result.map_err(|failure| (failure.code(), failure.into_text()))
 }

@@ -16,6 +16,7 @@
 //! committed. The ids are random, so that members with the old data cannot talk to the new cluster.
 
 mod choice;
+mod lagging_db;
 mod replay;
 mod report;
 mod source;
@@ -35,6 +36,7 @@ use tracing::subscriber::{NoSubscriber, with_default};
 
 use crate::{DbOpener, Error, RecoverError};
 use choice::{Candidate, Choice, Difference, Loss};
+pub(crate) use lagging_db::refuse_lagging_db;
 use replay::{Content, replay};
 use source::{Source, SourceDirs};
 use stored_log::StoredLog;

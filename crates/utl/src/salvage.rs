@@ -70,7 +70,7 @@ pub(crate) fn salvage(opener: &DbOpener, options: &SalvageOptions) -> Result<Sal
             "records are lost: keys may be missing or have older values, and deleted ones may be \
              back",
             "never start the copy in a cluster with other members. Start it alone and without \
-             clients, save a snapshot, and restore that with --safe",
+             clients, save a snapshot, and restore that with `pintle snapshot restore`",
         ));
     }
     findings.extend(chown.map(|advice| Finding::warning(advice, "")));

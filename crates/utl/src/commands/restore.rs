@@ -2,15 +2,17 @@
 mod tests;
 
 use std::cell::RefCell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use pintle_cli::{FlagKind, Flags, flag};
 use pintle_env::{Clock as _, RealClock};
 use pintle_net::InitialCluster;
 use pintle_print::progress::{Progress, Unit};
-use pintle_restore::{RestoreOptions, Steps};
+use pintle_restore::{RestoreOptions, Steps, copy_db, restore_with_db};
 
 use super::{Command, Context, Failure};
+use crate::Error;
+use crate::recover::refuse_lagging_db;
 
 pub(super) const COMMAND: Command = Command {
     usage: "restore <filename> --data-dir {output dir} [options]",
@@ -49,6 +51,12 @@ pub(super) const COMMAND: Command = Command {
             "has no effect: the db file is not mapped into memory",
         ),
         flag(
+            "keep-revision",
+            FlagKind::Bool,
+            "",
+            "keep revision and history, although clients may have seen a later revision",
+        ),
+        flag(
             "mark-compacted",
             FlagKind::Bool,
             "",
@@ -60,7 +68,8 @@ pub(super) const COMMAND: Command = Command {
             FlagKind::Bool,
             "",
             "choose what Kubernetes and other clients need that watch or cache keys: \
-             --mark-compacted, a large --bump-revision unless it is given, and new IDs",
+             --mark-compacted, a large --bump-revision unless it is given, and new IDs. The default of \
+             `pintle snapshot restore`, unless both of those flags or --keep-revision are given",
         ),
         flag(
             "skip-hash-check",
@@ -84,7 +93,8 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
         return Err(Failure::bad_arguments("snapshot restore requires exactly one argument"));
     };
     let flags = &context.arguments.flags;
-    let bump_revision = bump_revision(flags)?;
+    let is_safe = is_safe(flags, context.is_pintle)?;
+    let bump_revision = flags.uint("bump-revision");
     let options = read_options(snapshot.into(), bump_revision, flags)?;
     let line = RefCell::new(None);
     let on_copied = |copied: u64, total: u64| {
@@ -95,10 +105,17 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
             false => *line.borrow_mut() = None,
         }
     };
-    let safe_at = flags.bool("safe").then(|| RealClock::new().unix());
-    let steps = Steps { on_copied: &on_copied, safe_at, ..Steps::default() };
-    let warnings = pintle_restore::restore(&context.opener.disk, &options, steps)?;
-    if bump_revision == 0 && safe_at.is_none() {
+    let safe_at = is_safe.then(|| RealClock::new().unix());
+    let disk = &context.opener.disk;
+    let make_db = |path: &Path| {
+        if options.skip_hash_check {
+            refuse_lagging_db(&**disk, &options.snapshot)?;
+        }
+        Ok((copy_db(disk, path, &options, &on_copied)?, None))
+    };
+    let steps = Steps { safe_at, ..Steps::default() };
+    let warnings = restore_with_db::<Error>(disk, &options, steps, make_db)?;
+    if bump_revision == 0 && !is_safe && !flags.bool("keep-revision") {
         tracing::warn!(
             "the revision is that of the snapshot again: clients that watch or cache keys, such as \
              Kubernetes, can miss changes without noticing it. --safe prevents this"
@@ -110,17 +127,25 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the amount by which the revision is raised; 0 keeps it, or leaves it to `--safe`.
-fn bump_revision(flags: &Flags) -> Result<u64, Failure> {
-    let amount = flags.uint("bump-revision");
-    if flags.bool("safe") {
-        return Ok(amount);
-    }
-    if (amount > 0) != flags.bool("mark-compacted") {
-        let text = "--mark-compacted required if --revision-bump > 0";
+/// Returns whether the restore is that of `--safe`. Fails if the flags for the revision conflict.
+fn is_safe(flags: &Flags, is_pintle: bool) -> Result<bool, Failure> {
+    let (is_bumped, is_marked) = (flags.uint("bump-revision") > 0, flags.bool("mark-compacted"));
+    let keeps_revision = flags.bool("keep-revision");
+    if keeps_revision && (is_bumped || is_marked || flags.bool("safe")) {
+        let text = "--keep-revision conflicts with --safe, --bump-revision and --mark-compacted: \
+                    leave out either the first or the others";
         return Err(Failure::bad_arguments(text));
     }
-    Ok(amount)
+    // The other members may be restored by etcdutl with the same flags, and must get the same ids.
+    let asks_for_result_of_etcd = keeps_revision || (is_bumped && is_marked);
+    let is_safe = match flags.is_given("safe") {
+        true => flags.bool("safe"),
+        false => is_pintle && !asks_for_result_of_etcd,
+    };
+    if !is_safe && is_bumped != is_marked {
+        return Err(Failure::bad_arguments("--mark-compacted required if --revision-bump > 0"));
+    }
+    Ok(is_safe)
 }
 
 fn read_options(

@@ -1,4 +1,5 @@
 mod cluster;
+mod lagging_db;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

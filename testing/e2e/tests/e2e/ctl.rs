@@ -6,6 +6,7 @@ mod backups;
 mod diagnose;
 mod endpoints;
 mod scripting;
+mod snapshot_defaults;
 mod top;
 
 use std::path::Path;

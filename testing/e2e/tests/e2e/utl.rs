@@ -291,10 +291,11 @@ fn files(dir: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Removes the log, whose lines begin with the time, from the standard error. Descriptions and the
-/// flag `--safe` in help texts are pintle's own.
+/// flags `--keep-revision` and `--safe` in help texts are pintle's own.
 fn comparable(output: CommandOutput) -> CommandOutput {
     let is_log = |line: &str| line.starts_with("20") && line.contains('\t');
-    let is_same = |line: &&str| !is_log(line) && !line.starts_with("      --safe ");
+    let own_flags = ["      --keep-revision ", "      --safe "];
+    let is_same = |line: &&str| !is_log(line) && !own_flags.iter().any(|it| line.starts_with(it));
     let stderr: String = output.stderr.split_inclusive('\n').filter(is_same).collect();
     CommandOutput {
         stdout: pintle_e2e::without_descriptions(&output.stdout),

@@ -39,7 +39,7 @@ pub(super) fn run(context: &mut Context, name: &str) -> Result<(), Error> {
     }
     let (log, mut output) = (LogLines::default(), Vec::new());
     let result = tracing::subscriber::with_default(log.clone(), || {
-        pintle_utl::run_parsed(name, arguments, &mut output)
+        pintle_utl::run_parsed(name, arguments, context.is_pintle, &mut output)
     });
     for line in log.lines().drain(..) {
         context.write_error_line(line)?;
