@@ -27,59 +27,97 @@ fn is_network_error(line: &str) -> bool {
 mod tests {
     use std::fs;
 
-    use pintle_testkit::{TempDir, free_port, in_path};
+    use pintle_testkit::{TempDir, free_port, in_path, workspace_root};
 
     use super::*;
     use crate::command::run_command;
 
-    /// Creates a package that depends on the crate `leaky`, and a database with an advisory for it.
+    /// Creates a package that depends on the crate `direct`, which depends on `indirect`, and a
+    /// database with an advisory for `$CRATE`.
     const SETUP: &str = r#"
-mkdir -p .cargo src vendor/leaky/src db/crates/leaky
-touch src/lib.rs vendor/leaky/src/lib.rs
+mkdir -p .cargo src vendor/direct/src vendor/indirect/src db/crates/$CRATE
+touch src/lib.rs
 echo 'source = { crates-io.replace-with = "own", own.directory = "vendor" }' >.cargo/config.toml
-printf 'package.name = "app"\ndependencies.leaky = "1"\n[workspace]\n' >Cargo.toml
-echo 'package = { name = "leaky", version = "1.0.0" }' >vendor/leaky/Cargo.toml
-echo '{ "files": {} }' >vendor/leaky/.cargo-checksum.json
+printf 'package.name = "app"\ndependencies.direct = "1"\n[workspace]\n' >Cargo.toml
+for name in direct indirect; do
+  touch vendor/$name/src/lib.rs
+  echo "package = { name = '$name', version = '1.0.0' }" >vendor/$name/Cargo.toml
+  echo '{ "files": {} }' >vendor/$name/.cargo-checksum.json
+done
+echo 'dependencies.indirect = "1"' >>vendor/direct/Cargo.toml
 cd db
-echo '```toml
+printf '```toml
 [advisory]
 id = "RUSTSEC-2020-0001"
-package = "leaky"
+package = "%s"
 date = "2020-01-01"
+%s
 [versions]
 patched = []
 ```
 
-# A leak
+# A title
 
-It leaks.' >crates/leaky/RUSTSEC-2020-0001.md
+A text.
+' "$CRATE" "$KIND" >crates/$CRATE/RUSTSEC-2020-0001.md
 git init -q -b main
 git add .
 git -c user.name=test -c user.email=test@localhost commit -q --no-gpg-sign -m advisory
 "#;
 
-    #[test]
-    #[ignore = "needs cargo-deny"]
-    fn an_advisory_fails_and_only_an_unreachable_database_is_skipped() {
-        let (program, dir) = (in_path("cargo-deny"), TempDir::new("advisories"));
-        run_command(Command::new("sh").args(["-ec", SETUP]).current_dir(dir.path())).unwrap();
-        let url = format!("https://localhost:{}/db", free_port());
-        let outcome = |is_reachable: bool, setting: &str| {
-            let config = format!("[advisories]\ndb-path = 'cache'\ndb-urls = ['{url}']\n{setting}");
-            fs::write(dir.join("deny.toml"), config).unwrap();
-            let mut command = Command::new(&program);
+    /// Values of `$KIND`.
+    const VULNERABLE: &str = "";
+    const UNMAINTAINED: &str = "informational = 'unmaintained'";
+
+    /// A package with the project's `deny.toml`, and a database with one advisory.
+    struct Package {
+        dir: TempDir,
+        url: String,
+    }
+
+    impl Package {
+        fn new(affected_crate: &str, kind: &str) -> Self {
+            let dir = TempDir::new("advisories");
+            let mut setup = Command::new("sh");
+            setup.args(["-ec", SETUP]).current_dir(dir.path());
+            run_command(setup.env("CRATE", affected_crate).env("KIND", kind)).unwrap();
+            Self { dir, url: format!("https://localhost:{}/db", free_port()) }
+        }
+
+        /// Runs the check with one more setting in the section `advisories`.
+        fn check(&self, is_reachable: bool, setting: &str) -> Outcome {
+            let Self { dir, url } = self;
+            let config = fs::read_to_string(workspace_root().join("deny.toml")).unwrap();
+            let section =
+                format!("[advisories]\ndb-path = 'cache'\ndb-urls = ['{url}']\n{setting}");
+            fs::write(dir.join("deny.toml"), config.replace("[advisories]", &section)).unwrap();
+            let mut command = Command::new(in_path("cargo-deny"));
             command.current_dir(dir.path()).envs(["no_proxy", "NO_PROXY"].map(|it| (it, "*")));
             if is_reachable {
                 // Git takes the directory as a mirror of the URL.
                 let key = format!("url.{}.insteadOf", dir.join("db").display());
                 command.env("GIT_CONFIG_COUNT", "1");
-                command.env("GIT_CONFIG_KEY_0", key).env("GIT_CONFIG_VALUE_0", &url);
+                command.env("GIT_CONFIG_KEY_0", key).env("GIT_CONFIG_VALUE_0", url);
             }
             check(command).unwrap()
-        };
-        assert!(matches!(outcome(false, ""), Outcome::Skipped(_)));
-        assert!(matches!(outcome(false, "unknown = 1"), Outcome::Failed(_)));
-        assert!(matches!(outcome(true, ""), Outcome::Failed(_)));
-        assert_eq!(outcome(true, "ignore = ['RUSTSEC-2020-0001']"), Outcome::Passed);
+        }
+    }
+
+    #[test]
+    #[ignore = "needs cargo-deny"]
+    fn only_an_unreachable_database_is_skipped() {
+        let package = Package::new("direct", VULNERABLE);
+        assert!(matches!(package.check(false, ""), Outcome::Skipped(_)));
+        assert!(matches!(package.check(false, "unknown = 1"), Outcome::Failed(_)));
+        assert!(matches!(package.check(true, ""), Outcome::Failed(_)));
+    }
+
+    #[test]
+    #[ignore = "needs cargo-deny"]
+    fn an_indirect_dependency_may_be_unmaintained_but_not_vulnerable() {
+        let outcome = |affected_crate, kind| Package::new(affected_crate, kind).check(true, "");
+        assert_eq!(outcome("indirect", UNMAINTAINED), Outcome::Passed);
+        assert!(matches!(outcome("indirect", VULNERABLE), Outcome::Failed(_)));
+        assert!(matches!(outcome("direct", UNMAINTAINED), Outcome::Failed(_)));
     }
 }
