@@ -32,12 +32,12 @@ set_defaults ''
 ETCD_NAME=${ETCD_NAME:-default}
 root_password=${ETCD_ROOT_PASSWORD:-}
 
-# Replaces this process by etcd. It logs the value of each ETCD_* variable that is not one of its
-# own, so these are removed. With a config file, it ignores all variables.
+# Replaces this process by etcd. It warns of each ETCD_* variable that is not one of its own, so
+# these are removed. With a config file, it ignores all variables.
 exec_etcd() {
   unset ETCD_CLUSTER_DOMAIN ETCD_DISABLE_PRESTOP ETCD_DISASTER_RECOVERY ETCD_EXTRA_AUTH_FLAGS \
     ETCD_INIT_SNAPSHOTS_DIR ETCD_INIT_SNAPSHOT_FILENAME ETCD_ON_K8S ETCD_PREUPGRADE_START_DELAY \
-    ETCD_ROOT_PASSWORD ETCD_SNAPSHOTS_DIR ETCD_SNAPSHOT_HISTORY_LIMIT ETCD_START_FROM_SNAPSHOT
+    ETCD_SNAPSHOTS_DIR ETCD_SNAPSHOT_HISTORY_LIMIT ETCD_START_FROM_SNAPSHOT
   if [ -f "$config_file" ]; then
     if [ -n "${local_url:-}" ]; then
       original=$config_file

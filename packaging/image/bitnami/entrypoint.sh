@@ -11,6 +11,8 @@ case ${1:-} in
     . "$scripts/common.sh"
     # shellcheck source=packaging/image/bitnami/setup.sh
     . "$scripts/setup.sh"
+    # `setup` turns authentication on. An empty server that sees this variable refuses to start.
+    unset ETCD_ROOT_PASSWORD
     setup "$@"
     exec_etcd "$@"
     ;;
@@ -32,9 +34,7 @@ case ${1:-} in
     # Bitnami's newer images keep the data in their own directory, whatever the variable says.
     if [ -e "$data_dir/member" ] || is_data_dir_temporary; then choose_data_dir; fi
     [ -z "${ETCD_ROOT_PASSWORD:-}${ETCD_ROOT_PASSWORD_FILE:-}" ] ||
-      log WARN "ETCD_ROOT_PASSWORD has no effect: only $scripts/run.sh enables authentication"
-    # etcd would log it.
-    unset ETCD_ROOT_PASSWORD
+      log WARN "ETCD_ROOT_PASSWORD has no effect: only the default command enables authentication"
     ;;
   *)
     # A script may start etcd. But it must also run if a file is missing, or both directories have

@@ -141,7 +141,7 @@ fn plain_settings(version: &str) -> Value {
     settings(
         &["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"],
         "/var/lib/etcd",
-        DATA_SEARCH,
+        &[format!("PINTLE_DATA_DIRS={DATA_SEARCH}")],
         json!({ "Cmd": ["/usr/local/bin/etcd"] }),
         version,
     )
@@ -151,7 +151,10 @@ fn shell_settings(version: &str) -> Value {
     settings(
         &["/opt/bitnami/etcd/bin", "/usr/local/bin", "/usr/bin", "/bin"],
         "/opt/bitnami/etcd",
-        BITNAMI_DATA_SEARCH,
+        &[
+            format!("PINTLE_DATA_DIRS={BITNAMI_DATA_SEARCH}"),
+            "PINTLE_CHECK_ROOT_PASSWORD=yes".to_owned(),
+        ],
         json!({
             "Entrypoint": ["/opt/bitnami/scripts/etcd/entrypoint.sh"],
             "Cmd": ["/opt/bitnami/scripts/etcd/run.sh"],
@@ -164,14 +167,13 @@ fn shell_settings(version: &str) -> Value {
 fn settings(
     path: &[&str],
     directory: &str,
-    search: &str,
+    variables: &[String],
     mut start: Value,
     version: &str,
 ) -> Value {
     start["User"] = json!(USER.to_string());
     start["ExposedPorts"] = json!({ "2379/tcp": {}, "2380/tcp": {} });
-    start["Env"] =
-        json!([format!("PATH={}", path.join(":")), format!("PINTLE_DATA_DIRS={search}")]);
+    start["Env"] = json!([&[format!("PATH={}", path.join(":"))], variables].concat());
     start["WorkingDir"] = json!(directory);
     start["Labels"] = json!({
         "org.opencontainers.image.title": "pintle",

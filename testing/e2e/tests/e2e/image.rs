@@ -261,6 +261,50 @@ fn the_image_with_a_shell_replaces_bitnamis() {
     check_initial_cluster_is_never_ignored(&image);
 }
 
+#[test]
+#[ignore = "needs root"]
+fn another_command_with_a_password_starts_only_a_member_that_has_data() {
+    let test = "another_command_with_a_password_starts_only_a_member_that_has_data";
+    let Some((_dir, images)) = prepare(test) else { return };
+    let image = images.unpack("shell-", "/bitnami/etcd");
+    let volume = image.volume("data");
+    std::fs::write(volume.join("secret"), PASSWORD).unwrap();
+    let password = [("ETCD_ROOT_PASSWORD", PASSWORD)];
+    let file = [("ETCD_ROOT_PASSWORD_FILE", "/bitnami/etcd/secret")];
+    let run = format!("{SCRIPTS}/run.sh");
+    let commands = [&["etcd"][..], &["sh", "-c", "exec etcd"], &["sh", "-c", &run]];
+
+    // The `command` of a pod replaces the entry point.
+    let mut pod = image.clone();
+    pod.config["Entrypoint"].take();
+    for command in commands {
+        for (image, settings) in [(&image, &password), (&image, &file), (&pod, &file)] {
+            let refused = image.start(&volume, settings, command).wait(TIMEOUT).unwrap();
+            assert!(refused.stderr.contains("would serve everybody"), "{command:?}: {refused:?}");
+            assert!(refused.code != 0 && !refused.stderr.contains(PASSWORD), "{refused:?}");
+        }
+    }
+    assert_eq!(image.run(&volume, &password, &["etcd", "--version"]).code, 0);
+
+    let member = image.start(&volume, &[], &["etcd"]);
+    image.wait_until_healthy(&member, &volume, &[]);
+    member.interrupt().unwrap();
+    for command in commands {
+        let member = image.start(&volume, &password, command);
+        image.wait_until_healthy(&member, &volume, &[]);
+        assert!(!member.stderr().contains(PASSWORD), "{}", member.stderr());
+        member.interrupt().unwrap();
+    }
+
+    // The command that the refusal names.
+    let (volume, script) = (image.volume("new"), format!("exec {SCRIPTS}/entrypoint.sh {run}"));
+    let member = pod.start(&volume, &password, &["sh", "-c", &script]);
+    let root = [("ETCDCTL_USER", "root"), ("ETCDCTL_PASSWORD", PASSWORD)];
+    image.wait_until_healthy(&member, &volume, &root);
+    let denied = image.run(&volume, &[], &["etcdctl", "get", "color"]);
+    assert!(denied.stderr.contains("user name is empty"), "{denied:?}");
+}
+
 fn check_initial_cluster_is_never_ignored(image: &Image) {
     let (volume, members) = (image.volume("empty"), "a=http://127.0.0.1:1,b=http://127.0.0.1:2");
     std::fs::write(volume.join("members"), members).unwrap();
