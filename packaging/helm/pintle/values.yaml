@@ -86,7 +86,9 @@ auth:
     caFilename: ""
   peer:
     # The same between members. With generated certificates, members always check each other.
-    secureTransport: false
+    # Default: true for a new release with authentication. An existing release keeps what it has.
+    # `helm template` and Argo CD need true or false. (Bitnami: false)
+    secureTransport: ""
     useAutoTLS: false
     existingSecret: ""
     enableAuthentication: false
@@ -96,7 +98,8 @@ auth:
 
 # Own value: generated certificates.
 tls:
-  # helm: generated once by the chart, valid for ten years. cert-manager: issued and renewed by it.
+  # helm: generated once by the chart, valid for ten years, and between members for a hundred.
+  # cert-manager: issued and renewed by it, where you have set secureTransport to true.
   generator: helm
   # Issuer of cert-manager. Default: a new one with its own CA for clients and for peers.
   issuer:

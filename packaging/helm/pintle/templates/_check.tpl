@@ -11,7 +11,7 @@
 {{- $errors = append $errors (printf "%s.enableAuthentication and %s.useAutoTLS: the server cannot check certificates without a CA" $prefix $prefix) -}}
 {{- end -}}
 {{- if and (or .enableAuthentication .existingSecret .useAutoTLS) (not .secureTransport) -}}
-{{- $errors = append $errors (printf "%s.secureTransport is false, but other values of %s ask for TLS" $prefix $prefix) -}}
+{{- $errors = append $errors (printf "%s.secureTransport is not true, but other values of %s ask for TLS" $prefix $prefix) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -71,6 +71,7 @@
 {{- $errors = concat $errors (include . $ | fromYamlArray) -}}
 {{- end -}}
 {{- with $errors }}{{ fail (printf "these values contradict each other:\n- %s\n" (join "\n- " .)) }}{{ end -}}
+{{- include "pintle.checkPeerScheme" . -}}
 {{- end -}}
 
 {{/* Options in `configuration` that the chart sets itself, or that are no options. */}}
@@ -163,7 +164,7 @@
 {{- range include "pintle.serverEnv" $ | fromYamlArray }}{{ $_ := set $new .name .value }}{{ end -}}
 {{- $url := toString $new.ETCD_INITIAL_ADVERTISE_PEER_URLS -}}
 {{- if ne (hasPrefix "https:" .) (hasPrefix "https:" $url) -}}
-{{- $errors = append $errors "auth.peer.secureTransport differs from that of the running cluster, whose members could not reach each other. Install a new release from a snapshot" -}}
+{{- $errors = append $errors (printf "auth.peer.secureTransport differs from that of the running cluster, whose members could not reach each other: set it to %t, with the other values of auth.peer as before. To change it, install a new release from a snapshot" (hasPrefix "https:" .)) -}}
 {{- else if and (ne . $url) (dig "status" "readyReplicas" 0 $old) -}}
 {{- $errors = append $errors (printf "clusterDomain or containerPorts.peer: the members know each other as %s, and could not reach %s. Install a new release from a snapshot" . $url) -}}
 {{- end -}}

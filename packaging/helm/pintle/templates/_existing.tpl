@@ -7,7 +7,8 @@ there the chart must be safe without these.
 Sets $.existing, once:
   isKnown      whether Helm has access to Kubernetes
   statefulSet  the StatefulSet of the members, or an empty map
-  variables    the variables of its members, by name
+  pod          the spec of its pods, or of a pod that has outlived it, or an empty map
+  variables    the variables of the member in `pod`, by name
   selector     the labels by which it selects its pods, or an empty map
   otherName    the name of another StatefulSet of this release with members, or nothing
 */}}
@@ -16,15 +17,12 @@ Sets $.existing, once:
 {{- $namespace := include "pintle.namespace" . -}}
 {{- $name := include "pintle.fullname" . -}}
 {{- $all := lookup "apps/v1" "StatefulSet" $namespace "" -}}
-{{- $found := dict "isKnown" (not (empty $all)) "statefulSet" dict "variables" dict "selector" dict "otherName" "" -}}
+{{- $found := dict "isKnown" (not (empty $all)) "statefulSet" dict "pod" dict "variables" dict "selector" dict "otherName" "" -}}
 {{- range $set := get $all "items" | default list -}}
-{{- $variables := dict -}}
-{{- range $set.spec.template.spec.containers -}}
-{{- if eq .name "etcd" }}{{ range .env }}{{ $_ := set $variables .name (.value | default "") }}{{ end }}{{ end -}}
-{{- end -}}
+{{- $variables := include "pintle.variablesOf" $set.spec.template.spec | fromJson -}}
 {{- if eq $set.metadata.name $name -}}
 {{- $_ := set $found "statefulSet" $set -}}
-{{- $_ := set $found "variables" $variables -}}
+{{- $_ := set $found "pod" $set.spec.template.spec -}}
 {{- $_ := set $found "selector" ($set.spec.selector.matchLabels | default dict) -}}
 {{- else if and $variables.ETCD_DATA_DIR (eq (dig "annotations" "meta.helm.sh/release-name" "" $set.metadata) $.Release.Name) -}}
 {{- $_ := set $found "otherName" $set.metadata.name -}}
@@ -34,9 +32,34 @@ Sets $.existing, once:
 {{- /* Pods stay after `kubectl delete statefulset --cascade=orphan`. */ -}}
 {{- $labels := dig "metadata" "labels" dict (lookup "v1" "Pod" $namespace (printf "%s-0" $name)) -}}
 {{- $_ := set $found "selector" (pick $labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component") -}}
+{{- with include "pintle.findOfMembers" (list . "Pod" "") | fromJson }}{{ $_ := set $found "pod" .spec }}{{ end -}}
 {{- end -}}
+{{- $_ := set $found "variables" (include "pintle.variablesOf" $found.pod | fromJson) -}}
 {{- $_ := set . "existing" $found -}}
 {{- end -}}
+{{- end -}}
+
+{{/* The variables of the member in the spec of a pod, as JSON. */}}
+{{- define "pintle.variablesOf" -}}
+{{- $variables := dict -}}
+{{- range .containers -}}
+{{- if eq .name "etcd" }}{{ range .env }}{{ $_ := set $variables .name (.value | default "") }}{{ end }}{{ end -}}
+{{- end -}}
+{{- toJson $variables -}}
+{{- end -}}
+
+{{/*
+An object of any voter or learner that is not being deleted, as JSON, or an empty map: (list $ KIND PREFIX).
+Its name is the prefix and the name of the pod.
+*/}}
+{{- define "pintle.findOfMembers" -}}
+{{- $context := first . -}}
+{{- $pattern := printf "^%s%s(-learner)?-[0-9]+$" (last .) (include "pintle.fullname" $context | regexQuoteMeta) -}}
+{{- $found := dict -}}
+{{- range get (lookup "v1" (index . 1) (include "pintle.namespace" $context) "") "items" | default list -}}
+{{- if and (regexMatch $pattern .metadata.name) (not .metadata.deletionTimestamp) }}{{ $found = . }}{{ end -}}
+{{- end -}}
+{{- toJson $found -}}
 {{- end -}}
 
 {{/*

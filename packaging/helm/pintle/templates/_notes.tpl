@@ -28,8 +28,13 @@ An even number of members tolerates no more failures than one member less.
 {{- end }}
 {{- if and .Values.command .Values.auth.rbac.create }}
 
-WARNING: `command` replaces the script that enables authentication. In a new cluster, everybody can
-read and write until you call `etcdctl auth enable`.
+WARNING: `command` replaces the script that enables authentication. A pod without data starts only if
+your command runs `/opt/bitnami/scripts/etcd/entrypoint.sh /opt/bitnami/scripts/etcd/run.sh`.
+{{- end }}
+{{- if and (include "pintle.hasAuthentication" .) (not (include "pintle.usesTls" (dict "context" . "kind" "peer"))) }}
+
+WARNING: the members have no TLS between them (auth.peer.secureTransport). Every pod that reaches their
+peer port counts as a member, so your network plugin must enforce network policies.
 {{- end }}
 {{- if and .Values.auth.client.secureTransport (hasKey (include "pintle.clientEnv" . | fromYaml) "ETCDCTL_INSECURE_SKIP_TLS_VERIFY") }}
 

@@ -2,7 +2,7 @@
 
 {{/* "https" or "http": (dict "context" $ "kind" "client"). The kind is client or peer. */}}
 {{- define "pintle.scheme" -}}
-{{- (index .context.Values.auth .kind).secureTransport | ternary "https" "http" -}}
+{{- if include "pintle.usesTls" . }}https{{ else }}http{{ end -}}
 {{- end -}}
 
 {{/* URL of a pod: (dict "context" $ "kind" "client" "pod" "NAME"). */}}
@@ -48,7 +48,7 @@ Some of the pods can be ready before the cluster has formed, and none may be dur
 {{/* Whether the chart or cert-manager creates the certificates: (dict "context" $ "kind" "client"). */}}
 {{- define "pintle.isGenerated" -}}
 {{- with index .context.Values.auth .kind -}}
-{{- if and .secureTransport (not .useAutoTLS) (not .existingSecret) }}true{{ end -}}
+{{- if and (include "pintle.usesTls" $) (not .useAutoTLS) (not .existingSecret) }}true{{ end -}}
 {{- end -}}
 {{- end -}}
 
@@ -184,7 +184,7 @@ exist: Argo CD also runs it before the first installation.
 {{- if and $values.secureTransport $values.useAutoTLS }}
 - name: {{ $prefix }}AUTO_TLS
   value: "true"
-{{- else if $values.secureTransport }}
+{{- else if include "pintle.usesTls" . }}
 - name: {{ $prefix }}CERT_FILE
   value: {{ $files.cert }}
 - name: {{ $prefix }}KEY_FILE

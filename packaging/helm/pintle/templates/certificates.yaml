@@ -7,12 +7,26 @@
 {{- $commonName := include "pintle.commonName" $of }}
 {{- $dnsNames := include "pintle.dnsNames" $of }}
 {{- if not (include "pintle.isGenerated" $of) }}
-{{- else if eq $tls.generator "helm" }}
-{{- $data := (lookup "v1" "Secret" (include "pintle.namespace" $) $name).data }}
+{{- /* Certificates that nobody has asked for stay the same if cert-manager is chosen for clients. */}}
+{{- else if or (eq $tls.generator "helm") (not (index $.Values.auth $kind).secureTransport) }}
+{{- $old := lookup "v1" "Secret" (include "pintle.namespace" $) $name }}
+{{- $data := $old.data }}
+{{- $days := 3650 }}
+{{- $annotations := dict }}
+{{- if eq $kind "peer" }}
+{{- /* Nothing renews these, and their expiry would stop the cluster. */}}
+{{- $days = 36500 }}
+{{- /* A wrong domain can be corrected while no pod is ready. */}}
+{{- $domain := $.Values.clusterDomain }}
+{{- $annotations = dict "pintle/cluster-domain" $domain }}
+{{- if ne $domain (dig "metadata" "annotations" "pintle/cluster-domain" $domain $old) }}
+{{- $data = dict }}
+{{- end }}
+{{- end }}
 {{- if not $data }}
-{{- $ca := genCAWithKey (printf "%s-ca" $commonName) 3650 (genPrivateKey "ecdsa") }}
+{{- $ca := genCAWithKey (printf "%s-ca" $commonName) $days (genPrivateKey "ecdsa") }}
 {{- $names := fromYamlArray $dnsNames }}
-{{- $cert := genSignedCertWithKey $commonName (list "127.0.0.1") $names 3650 $ca
+{{- $cert := genSignedCertWithKey $commonName (list "127.0.0.1") $names $days $ca
   (genPrivateKey "ecdsa") }}
 {{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $cert.Cert) "tls.key"
   (b64enc $cert.Key) }}
@@ -20,7 +34,8 @@
 ---
 apiVersion: v1
 kind: Secret
-metadata: {{- include "pintle.metadata" (dict "context" $ "name" $name) | nindent 2 }}
+metadata: {{- include "pintle.metadata" (dict "context" $ "name" $name "annotations" $annotations)
+  | nindent 2 }}
 type: kubernetes.io/tls
 {{- include "pintle.immutableIfUnknown" $ }}
 data: {{- toYaml $data | nindent 2 }}

@@ -6,11 +6,14 @@
 {{- $password := get ($old.data | default dict) "etcd-root-password" | b64dec | default
   (randAlphaNum 16) }}
 {{- /* Volumes and snapshots stay after an uninstallation, and are of no use without it. */}}
-{{- $keep := or $.Values.persistence.enabled $.Values.disasterRecovery.enabled
+{{- $annotations := or $.Values.persistence.enabled $.Values.disasterRecovery.enabled
   | ternary (dict "helm.sh/resource-policy" "keep") dict }}
+{{- $_ := set $annotations "pintle/peer-scheme" (include "pintle.scheme"
+  (dict "context" $ "kind" "peer")) }}
 apiVersion: v1
 kind: Secret
-metadata: {{- include "pintle.metadata" (dict "context" $ "annotations" $keep) | nindent 2 }}
+metadata: {{- include "pintle.metadata" (dict "context" $ "annotations" $annotations)
+  | nindent 2 }}
 type: Opaque
 {{- if not .rbac.rootPassword }}{{ include "pintle.immutableIfUnknown" $ }}{{ end }}
 data:

@@ -6,6 +6,7 @@ step 'install'
 manual install/helm install
 manual install/helm connect
 fails_with 'user name is empty' kubectl exec etcd-0 -- etcdctl get color
+prints '*, https://etcd-0.*:2380, http://*' ctl member list
 start_release_writer http
 
 step 'one volume is lost'

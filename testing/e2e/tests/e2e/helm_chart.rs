@@ -28,7 +28,8 @@ const SECURE: [&str; 3] = [
 #[ignore = "needs Helm"]
 fn helm_finds_no_mistakes_in_the_chart() {
     let chart = Chart::find("helm-lint");
-    let output = chart.helm(&["lint", "--strict", "--quiet", &chart.path()]);
+    let peer_tls = "--set=auth.peer.secureTransport=true";
+    let output = chart.helm(&["lint", "--strict", "--quiet", peer_tls, &chart.path()]);
     assert_eq!(output.code, 0, "{output:?}");
     let all =
         chart.helm(&["lint", "--strict", "--values", &chart.values("all.yaml"), &chart.path()]);
@@ -135,7 +136,7 @@ fn alerts_select_the_pods_of_the_release_and_link_to_the_manual() {
 fn contradictory_values_are_named() {
     let chart = Chart::find("helm-contradictions");
     let cases = [
-        ("auth.client.existingSecret=a", "auth.client.secureTransport is false"),
+        ("auth.client.existingSecret=a", "auth.client.secureTransport is not true"),
         ("auth.rbac.rootPassword=a,auth.rbac.existingSecret=b", "auth.rbac.existingSecret: choose"),
         ("auth.rbac.rootPassword=a,auth.rbac.create=false", "auth.rbac.create is false"),
         ("pdb.minAvailable=2,pdb.maxUnavailable=1", "pdb.minAvailable and pdb.maxUnavailable"),

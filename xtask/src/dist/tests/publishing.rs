@@ -32,8 +32,9 @@ mkdir bin user
 script() { printf '#!/bin/sh -e\ncd "%s"\n%s\n' "$2" "$3" >"bin/$1"; chmod +x "bin/$1"; }
 tls="HOME='$PWD' SSL_CERT_FILE='$PWD/tls.crt'"
 script skopeo . "$tls exec '$SKOPEO' \"\$@\""
-# There is no cluster, so an installation prints its objects.
-script helm . "[ \$1 != install ] || { shift; set -- template \"\$@\"; }; $tls exec '$HELM' \"\$@\""
+# There is no cluster, so an installation prints its objects, and must be told that it is new.
+template='shift; set -- template --set auth.peer.secureTransport=true "$@"'
+script helm . "[ \$1 != install ] || { $template; }; $tls exec '$HELM' \"\$@\""
 script docker . 'skopeo inspect --config "docker://$3"'
 script sudo . 'if [ $1 = apt ]; then dpkg-deb --info "$3"; else rpm -qp --nosignature "$3"; fi'
 script gh . "release='$PWD/site'/\${GH_REPO#http://*/}/releases/download/\$3; tag='$PWD/tag'"'
@@ -183,7 +184,7 @@ fn check_chart(site: &Site, repository: &Repository) {
         ("image.repository=mirror.example/pintle", "mirror.example/pintle"),
         ("global.imageRegistry=mirror.example", "mirror.example/pintle"),
     ] {
-        let objects = site.shell(&format!("helm template etcd pintle-*.tgz --set {values}"));
+        let objects = site.shell(&format!("helm install etcd pintle-*.tgz --set {values}"));
         let images: Vec<_> = objects.lines().filter(|line| line.contains(" image: ")).collect();
         let expected = format!("{expected}:{VERSION}-shell");
         let all_match = images.iter().all(|line| line.contains(&expected));

@@ -60,10 +60,13 @@ impl Chart {
         pintle_e2e::run(&mut command, "", self.dir()).unwrap()
     }
 
-    /// Renders the release `etcd` in the namespace `default`.
+    /// Renders the release `etcd` in the namespace `default`. Unless the arguments say otherwise,
+    /// its members use TLS between them if authentication is on, like those of a new release.
     pub(super) fn template(&self, arguments: &[&str]) -> CommandOutput {
-        let path = self.path();
-        self.helm(&[&["template", "etcd", &path, "--namespace=default"], arguments].concat())
+        let is_open = arguments.iter().any(|it| it.contains("auth.rbac.create=false"));
+        let peer_tls = format!("--set=auth.peer.secureTransport={}", !is_open);
+        let command = ["template", "etcd", &self.path(), "--namespace=default", &peer_tls];
+        self.helm(&[&command, arguments].concat())
     }
 
     /// Returns the rendered objects. The data of secrets is decoded.

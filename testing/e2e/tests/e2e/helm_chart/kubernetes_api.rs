@@ -15,12 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 #[ignore = "needs Helm and kube-apiserver"]
 fn kubernetes_accepts_an_installation_and_upgrades() {
     let chart = Chart::find("helm-kubernetes");
-    let (server, program) = (Server::pintle(), pintle_e2e::kubernetes_binary("kube-apiserver"));
-    let store = Member::start(&server, chart.dir(), &[]).unwrap();
-    let apiserver = KubeApiserver::start(&program, &store, chart.dir());
+    let (_store, apiserver) = start_kubernetes(&chart);
     let helm = |arguments: &[&str]| apiserver.helm(&chart, arguments);
-    let ready = pintle_e2e::wait_until(TIMEOUT, || (helm(&["list"]).code == 0).then_some(()));
-    assert!(ready.is_some(), "{:?}\n{}", helm(&["list"]), apiserver.process.stderr());
 
     let path = chart.path();
     let all = format!("--values={}", chart.values("all.yaml"));
@@ -113,6 +109,125 @@ fn switch_from_bitnami(chart: &Chart, apiserver: &KubeApiserver) {
     assert!(!selectors.contains("component"), "{selectors}");
     let manifest = apiserver.helm(chart, &["get", "manifest", "etcd"]).stdout;
     assert!(manifest.contains("value: jwt,"), "the members go on with their kind of tokens");
+    assert!(!manifest.contains("ETCD_PEER_CERT_FILE"), "and without TLS");
+}
+
+#[test]
+#[ignore = "needs Helm and kube-apiserver"]
+fn a_new_release_gets_peer_certificates_and_an_existing_one_keeps_its_scheme() {
+    let chart = Chart::find("helm-peers");
+    let (_store, apiserver) = start_kubernetes(&chart);
+    let release = Release { chart: &chart, apiserver: &apiserver };
+    let [on, off] = ["auth.peer.secureTransport=true", "auth.peer.secureTransport=false"];
+    apiserver.kubectl(&["create", "namespace", "store"]);
+
+    assert_eq!(release.peer_key("install", ""), release.peer_key("upgrade", "replicaCount=5"));
+    let key = release.peer_key("upgrade", "auth.rbac.create=false,tls.generator=cert-manager");
+    assert!(key.is_some());
+    assert_eq!(release.peer_key("upgrade", ""), key);
+    assert_ne!(release.peer_key("upgrade", "clusterDomain=other"), key, "it has other names");
+
+    // The secret with the password has recorded the scheme of the volumes.
+    release.uninstall();
+    release.create(CLAIM);
+    release.assert_refused("install", off, "differs from that of the volumes");
+    assert!(release.peer_key("install", "").is_some());
+    release.uninstall();
+    apiserver.kubectl(&["delete", "secret/etcd"]);
+    release.assert_refused("install", "", "nothing records whether");
+    assert_eq!(release.peer_key("install", off), None);
+    assert_eq!(release.peer_key("upgrade", ""), None);
+    release.uninstall();
+    assert_eq!(release.peer_key("install", ""), None);
+
+    // Only a pod is left, as after --cascade=orphan without volumes.
+    release.create(POD);
+    apiserver.kubectl(&["delete", "--wait=false", "statefulset/etcd", "pvc/data-etcd-1"]);
+    release.assert_refused("upgrade", on, "set it to false");
+    assert_eq!(release.peer_key("upgrade", ""), None);
+
+    // Without controllers, the claim is being deleted for ever.
+    apiserver.kubectl(&["delete", "--wait=false", "pod/etcd-1"]);
+    release.uninstall();
+    assert!(release.peer_key("install", "").is_some());
+    release.uninstall();
+    assert_eq!(release.peer_key("install", "auth.rbac.create=false"), None);
+    assert_eq!(release.peer_key("upgrade", ""), None, "although it turns authentication on");
+
+    // An upgrade that has lost its values must not replace the user's certificates.
+    release.uninstall();
+    release.peer_key("install", &format!("{on},auth.peer.existingSecret=own"));
+    release.assert_refused("upgrade", "", "set it to true");
+}
+
+const CLAIM: &str = "
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: { name: data-etcd-1 }
+spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } }";
+
+const POD: &str = "
+apiVersion: v1
+kind: Pod
+metadata: { name: etcd-1 }
+spec:
+  serviceAccountName: etcd
+  containers:
+    - name: etcd
+      image: pintle
+      env: [{ name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: 'http://etcd-1:2380' }]";
+
+/// The release `etcd`.
+struct Release<'a> {
+    chart: &'a Chart,
+    apiserver: &'a KubeApiserver,
+}
+
+impl Release<'_> {
+    /// Runs `install` or `upgrade` with only these values.
+    fn run(&self, action: &str, values: &str) -> CommandOutput {
+        let (path, values) = (self.chart.path(), format!("--set=logLevel=info,{values}"));
+        let values = values.trim_end_matches(',');
+        self.apiserver.helm(self.chart, &[action, "etcd", &path, "--no-hooks", values])
+    }
+
+    /// Runs an action that must succeed. Returns the generated key with which the members check
+    /// each other, or `None` if they have none.
+    fn peer_key(&self, action: &str, values: &str) -> Option<String> {
+        let output = self.run(action, values);
+        assert_eq!(output.code, 0, "{action} {values}: {output:?}");
+        let manifest = self.apiserver.helm(self.chart, &["get", "manifest", "etcd"]).stdout;
+        let key = manifest.lines().find(|line| line.contains("tls.key: "));
+        assert_eq!(manifest.contains("ETCD_PEER_CLIENT_CERT_AUTH"), key.is_some(), "{manifest}");
+        assert_eq!(manifest.contains("https://0.0.0.0:2380"), manifest.contains("peer-certs"));
+        key.map(str::to_owned)
+    }
+
+    fn assert_refused(&self, action: &str, values: &str, message: &str) {
+        let output = self.run(action, values);
+        assert!(output.stderr.contains(message), "{action} {values}: {output:?}");
+    }
+
+    fn uninstall(&self) {
+        assert_eq!(self.apiserver.helm(self.chart, &["uninstall", "etcd"]).code, 0);
+    }
+
+    fn create(&self, object: &str) {
+        std::fs::write(self.chart.dir().join("object.yaml"), object).unwrap();
+        let file = format!("--filename={}", self.chart.dir().join("object.yaml").display());
+        self.apiserver.kubectl(&["create", &file]);
+    }
+}
+
+/// Starts an API server and its store, and waits until Helm can use it.
+fn start_kubernetes(chart: &Chart) -> (Member, KubeApiserver) {
+    let (server, program) = (Server::pintle(), pintle_e2e::kubernetes_binary("kube-apiserver"));
+    let store = Member::start(&server, chart.dir(), &[]).unwrap();
+    let apiserver = KubeApiserver::start(&program, &store, chart.dir());
+    let list = || apiserver.helm(chart, &["list"]);
+    let ready = pintle_e2e::wait_until(TIMEOUT, || (list().code == 0).then_some(()));
+    assert!(ready.is_some(), "{:?}\n{}", list(), apiserver.process.stderr());
+    (store, apiserver)
 }
 
 struct KubeApiserver {

@@ -1,5 +1,7 @@
 //! Values of Bitnami's chart keep their meaning, or are refused. All with `helm template` alone.
 
+use std::process::Command;
+
 use serde_json::{Value, json};
 
 use super::chart::Chart;
@@ -124,6 +126,33 @@ fn values_that_weaken_authentication_get_a_warning() {
     let own = "--set=auth.client.secureTransport=true,auth.client.existingSecret=own";
     assert!(chart.notes(&[own]).contains("WARNING: without auth.client.caFilename"));
     assert!(chart.notes(&["--set=command[0]=etcd"]).contains("WARNING: `command`"));
+    let open = chart.notes(&["--set=auth.peer.secureTransport=false"]);
+    assert!(open.contains("WARNING: the members have no TLS"), "{open}");
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn a_rendering_without_kubernetes_asks_for_the_peer_scheme() {
+    let chart = Chart::find("helm-peer-scheme");
+    for values in ["--set=auth.rbac.create=true", "--set=auth.rbac.create=false"] {
+        let refused = chart.helm(&["template", "etcd", &chart.path(), values]);
+        assert!(refused.stderr.contains("set auth.peer.secureTransport=true"), "{refused:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn generated_peer_certificates_outlast_the_cluster() {
+    let chart = Chart::find("helm-peer-lifetime");
+    let objects = chart.render(&[]);
+    let ninety_years = (90 * 365 * 86_400_u64).to_string();
+    for name in ["ca.crt", "tls.crt"] {
+        let text = find(&objects, "Secret", "etcd-peer-tls")["data"][name].as_str().unwrap();
+        let mut openssl = Command::new(pintle_e2e::in_path("openssl"));
+        openssl.args(["x509", "-noout", "-checkend", &ninety_years]);
+        let output = pintle_e2e::run(&mut openssl, text, chart.dir()).unwrap();
+        assert_eq!(output.code, 0, "{name}: {output:?}");
+    }
 }
 
 #[test]
