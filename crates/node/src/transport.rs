@@ -83,8 +83,9 @@ pub struct PeerHealth {
 
 /// Sends messages and requests to the other members. Only `stop` may block.
 ///
-/// Messages may be lost, duplicated and reordered, as raft allows. The transport reports losses
-/// with [`PeerEvents::report_unreachable`](crate::PeerEvents::report_unreachable).
+/// Messages may be lost, duplicated and reordered, as raft allows. Only a `MsgProp` must never
+/// arrive twice, because its entries would be applied twice. The transport reports losses with
+/// [`PeerEvents::report_unreachable`](crate::PeerEvents::report_unreachable).
 pub trait PeerTransport: Send + Sync + 'static {
     /// Replaces the list of other members: connects to new ones, and disconnects from those that
     /// are missing.

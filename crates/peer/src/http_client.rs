@@ -156,6 +156,13 @@ pub(crate) fn status_error(status: StatusCode, headers: &HeaderMap, body: &[u8])
     RequestError::Status { status: status.as_u16(), text, cluster }
 }
 
+/// Whether a request may be sent again after the other member may have received it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Repetition {
+    Allowed,
+    Forbidden,
+}
+
 /// Idle connections to one member.
 pub(crate) struct ConnectionPool {
     dialer: Dialer,
@@ -167,36 +174,56 @@ impl ConnectionPool {
         Self { dialer: dialer.clone(), idle: Mutex::default() }
     }
 
-    /// Sends a request and returns the complete response. Uses an idle connection if there is one;
-    /// if that fails, the request is sent again on a new connection.
+    /// Sends a request that may be executed twice, and returns the complete response.
     pub(crate) async fn send(
         &self,
         url: &str,
         request: impl Fn() -> Request<Body>,
         dial_timeout: Duration,
     ) -> Result<Response<Bytes>, RequestError> {
+        self.send_as(Repetition::Allowed, url, request, dial_timeout).await
+    }
+
+    /// Sends a request and returns the complete response. Uses an idle connection if there is one.
+    /// If that fails, and `repetition` allows it, the request is sent again on a new connection.
+    pub(crate) async fn send_as(
+        &self,
+        repetition: Repetition,
+        url: &str,
+        request: impl Fn() -> Request<Body>,
+        dial_timeout: Duration,
+    ) -> Result<Response<Bytes>, RequestError> {
+        let addressed = || {
+            let mut request = request();
+            address_request(&self.dialer, url, &mut request);
+            request
+        };
         if let Some(mut sender) = self.take_idle(url)
-            && let Ok(response) = self.send_on(&mut sender, url, request()).await
+            && sender.ready().await.is_ok()
         {
-            let response = read_response(response).await;
-            self.return_idle(url, sender);
-            return response;
+            match sender.try_send_request(addressed()).await {
+                Ok(response) => return self.finish(url, sender, response).await,
+                // hyper returns the request if it has not begun to write it.
+                Err(failure)
+                    if repetition == Repetition::Allowed || failure.message().is_some() => {}
+                Err(failure) => return Err(RequestError::Connection(error_text(failure.error()))),
+            }
         }
         let mut sender = dial(&self.dialer, url, dial_timeout, WRITE_TIMEOUT).await?;
-        let response = self.send_on(&mut sender, url, request()).await?;
+        let response = send_request(&mut sender, addressed()).await?;
+        self.finish(url, sender, response).await
+    }
+
+    /// Reads the rest of a response, and keeps its connection.
+    async fn finish(
+        &self,
+        url: &str,
+        sender: SendRequest<Body>,
+        response: Response<Incoming>,
+    ) -> Result<Response<Bytes>, RequestError> {
         let response = read_response(response).await;
         self.return_idle(url, sender);
         response
-    }
-
-    async fn send_on(
-        &self,
-        sender: &mut SendRequest<Body>,
-        url: &str,
-        mut request: Request<Body>,
-    ) -> Result<Response<Incoming>, RequestError> {
-        address_request(&self.dialer, url, &mut request);
-        send_request(sender, request).await
     }
 
     /// Closes the idle connections, so that the next request gets a new one.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
 use pintle_proto::Message as _;
-use pintle_proto::raftpb::Message;
+use pintle_proto::raftpb::{Message, MessageType};
 use tokio::sync::{Mutex, mpsc};
 
 use crate::append_counter::is_append;
 use crate::headers;
-use crate::http_client::{self, ConnectionPool, RequestError};
+use crate::http_client::{self, ConnectionPool, Repetition, RequestError};
 use crate::remote_peer::RemotePeer;
 use crate::transport::Shared;
 
@@ -65,7 +65,12 @@ async fn post_message(
     let bytes = Bytes::from(message.encode_to_vec());
     let url = peer.url();
     let request = || peer_request(shared, "/raft", "application/protobuf", bytes.clone());
-    let result = pool.send(&url, request, shared.identity.dial_timeout);
+    // Raft recognizes a second copy of every other message, but would append a proposal twice.
+    let repetition = match message.r#type() {
+        MessageType::MsgProp => Repetition::Forbidden,
+        _ => Repetition::Allowed,
+    };
+    let result = pool.send_as(repetition, &url, request, shared.identity.dial_timeout);
     let result = tokio::time::timeout(shared.identity.dial_timeout * 5, result).await;
     let append_counter = peer.append_counter.as_ref().filter(|_| is_append(message));
     match result.unwrap_or(Err(RequestError::Timeout)) {

@@ -57,7 +57,7 @@ impl FakeMember {
     }
 
     /// Sets the complete response to requests that start with `request`. Without one, requests for
-    /// streams are accepted.
+    /// streams are accepted. An empty one closes the connection.
     pub(crate) fn set_response(&self, request: &str, response: &str) {
         self.state().responses.insert(request.to_owned(), response.to_owned());
     }
@@ -150,7 +150,7 @@ fn serve(stream: &TcpStream, shared: &Mutex<State>) {
             response.max_by_key(|(prefix, _)| prefix.len()).map(|(_, response)| response.clone());
         let response = response.unwrap_or_else(|| default_response(&request));
         let mut writer = stream;
-        if writer.write_all(response.as_bytes()).is_err() {
+        if response.is_empty() || writer.write_all(response.as_bytes()).is_err() {
             return;
         }
         if response == STREAM_RESPONSE {

@@ -367,6 +367,36 @@ fn a_proposal_on_a_stream_that_was_silent_is_not_lost() {
 }
 
 #[test]
+fn a_proposal_is_not_posted_again_after_its_connection_has_broken() {
+    let cluster = FakeCluster::new();
+    let (leader, follower) = (&cluster.fakes[0], &cluster.fakes[1]);
+    wait_until("a stream", || follower.has_stream("message"));
+    cluster.make_leader(5);
+    let count_posts = |data: &str| {
+        let entries = leader.posted_messages().into_iter().flat_map(|message| message.entries);
+        entries.filter(|entry| entry.data() == data.as_bytes()).count()
+    };
+    let forward = |data: String| {
+        let entries = vec![Entry { data: Some(data.clone().into()), ..Entry::default() }];
+        let r#type = Some(MessageType::MsgProp as i32);
+        follower.send_message(&Message { r#type, term: None, entries, ..cluster.heartbeat(1, 0) });
+        wait_until("the proposal at the leader", || {
+            leader.send_message(&cluster.heartbeat(0, 5));
+            count_posts(&data) > 0
+        });
+    };
+    // Each round leaves idle connections, of which one then breaks.
+    for round in 0..10 {
+        leader.reset_response("POST /raft");
+        (0..4).for_each(|number| forward(format!("answered {round} {number}")));
+        leader.set_response("POST /raft", "");
+        forward(format!("unanswered {round}"));
+    }
+    forward("last".to_owned());
+    (0..10).for_each(|round| assert_eq!(count_posts(&format!("unanswered {round}")), 1));
+}
+
+#[test]
 fn a_stream_that_is_not_read_is_closed_after_the_write_timeout() {
     let cluster = FakeCluster::with(Settings::with_short_timeout());
     let fake = &cluster.fakes[0];
