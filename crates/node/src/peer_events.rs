@@ -67,6 +67,12 @@ impl<'a> PeerEvents<'a> {
         self.report(id, PeerEvent::Disconnected);
     }
 
+    /// Reports that an incoming connection of this member was given up for its silence. Its process
+    /// may only pause, so a leader keeps the whole election timeout.
+    pub fn report_silent(self, id: u64) {
+        self.report(id, PeerEvent::Silent);
+    }
+
     /// Reports that an incoming connection of this member is established, or is back.
     pub fn report_connected(self, id: u64) {
         self.report(id, PeerEvent::Connected);

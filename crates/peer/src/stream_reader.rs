@@ -50,6 +50,7 @@ pub(crate) async fn read_streams(
                 let decoder = Decoder::new(stream_type, peer.id, shared.identity.member_id);
                 let mut stream = IncomingStream { body, decoder };
                 let reason = read_messages(&shared, &peer, &mut stream).await;
+                let is_silent = reason.is_none();
                 let reason = reason.unwrap_or_else(|| {
                     if stream_type == StreamType::Message {
                         // This also closes the stream that was silent before.
@@ -59,8 +60,10 @@ pub(crate) async fn read_streams(
                     format!("nothing was heard for {:?}", shared.identity.read_timeout)
                 });
                 peer.stream_disconnected(&reason);
-                if let Some(node) = shared.node() {
-                    node.peer_events().report_disconnected(peer.id);
+                match shared.node() {
+                    Some(node) if is_silent => node.peer_events().report_silent(peer.id),
+                    Some(node) => node.peer_events().report_disconnected(peer.id),
+                    None => {}
                 }
                 tracing::warn!(
                     "stream-reader-type" = stream_type.log_name(),

@@ -77,6 +77,10 @@ impl RaftLoop {
                 self.old_entries.on_disconnected(id);
                 self.on_disconnected(id);
             }
+            PeerEvent::Silent(id) => {
+                self.old_entries.on_disconnected(id);
+                self.parts.raft.report_unreachable(id);
+            }
             PeerEvent::Connected(id) => self.on_connected(id),
         }
         Ok(())

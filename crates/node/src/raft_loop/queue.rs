@@ -61,6 +61,8 @@ pub(crate) enum PeerEvent {
     SnapshotSent(NodeId, bool),
     /// A connection from the member has broken.
     Disconnected(NodeId),
+    /// A connection from the member was given up for its silence.
+    Silent(NodeId),
     /// The member has connected, for the first time or again.
     Connected(NodeId),
 }

@@ -25,6 +25,22 @@ fn a_stopped_leader_hands_over_before_the_election_timeout() {
 }
 
 #[test]
+fn a_leader_stays_after_a_pause_within_a_long_election_timeout() {
+    let (pintle, flags) = (Server::pintle(), ["--unsafe-no-fsync"]);
+    let cluster = &mut Cluster::start_with_stable_leader("pause", &[&pintle; 3], &flags).unwrap();
+    let term = |cluster: &Cluster| cluster.status(1).unwrap().raft_term;
+    let before = term(cluster);
+    cluster.pause(0).unwrap();
+    let has_given_up = |at| cluster.member(at).log().matches("nothing was heard").count() >= 2;
+    pintle_e2e::wait_until(TIMEOUT, || (has_given_up(1) && has_given_up(2)).then_some(())).unwrap();
+    // An election without the timeout would take a fraction of this time.
+    pintle_e2e::sleep(Duration::from_secs(1));
+    cluster.resume(0).unwrap();
+    cluster.call_until_ok(1, &PutRequest { key: "k".into(), ..PutRequest::default() }).unwrap();
+    assert_eq!(term(cluster), before);
+}
+
+#[test]
 fn members_that_restart_serve_without_waiting_for_one_that_hangs() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("third-hangs", &[&pintle; 3], &super::FLAGS).unwrap();
