@@ -191,6 +191,15 @@ impl<H> Rpc<H> {
         RequestTurn::request(caller.account.as_ref()?, caller.remote.map(|it| it.ip()), request)
     }
 
+    /// Returns whether this stream is one reply in parts, which ends by itself. A stop waits for it
+    /// while it moves, as for a unary call.
+    pub(crate) fn is_finite_stream(&self) -> bool {
+        matches!(
+            (self.service, self.method),
+            ("etcdserverpb.KV", "RangeStream") | ("etcdserverpb.Maintenance", "Snapshot")
+        )
+    }
+
     /// Returns whether a learner serves this call with this request.
     pub(crate) fn is_served_by_learner(&self, request: Option<&Bytes>) -> bool {
         match self.learners {

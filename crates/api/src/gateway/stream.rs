@@ -68,12 +68,16 @@ pub(super) async fn open<H: Host>(
         handler = Box::pin(until_leader_lost(host.leaderless(), handler));
     }
     let (mut stop, stopping_host) = (host.stop().subscribe(), Arc::clone(host));
+    let is_finite = rpc.is_finite_stream();
     let mut stream = JsonStream {
         active: Some(ActiveCall {
             handler,
             deadline: deadline.map(|deadline| Box::pin(sleep_until(deadline))),
             client_gone,
             stop: Box::pin(async move {
+                if is_finite {
+                    return std::future::pending().await;
+                }
                 // A dropped sender also means that the member has stopped.
                 let _ = stop.wait_for(|stop| *stop).await;
                 stopping_host.stream_grace().await;

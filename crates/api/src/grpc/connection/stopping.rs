@@ -1,7 +1,8 @@
 //! A connection of a server that stops.
 //!
-//! Streams would not end by themselves. Clients reopen them at another member, or here after a
+//! Most streams would not end by themselves. Clients reopen them at another member, or here after a
 //! restart. Those that renew leases end last, when the stop waits for no other call (`open_calls`).
+//! Finite streams, such as a snapshot, count as other calls.
 
 use std::sync::Arc;
 use std::task::Context;
@@ -68,11 +69,12 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         }
     }
 
+    /// Returns the streams of these methods that would not end by themselves.
     fn streams(&mut self, is_method: fn(&str) -> bool) -> Vec<StreamKey> {
         let mut keys = self.calls.keys();
         keys.retain(|key| match self.calls.get(*key) {
             Some((Call { state: CallState::Stream { .. }, rpc: Some(rpc), .. }, _)) => {
-                is_method(rpc.method)
+                !rpc.is_finite_stream() && is_method(rpc.method)
             }
             _ => false,
         });

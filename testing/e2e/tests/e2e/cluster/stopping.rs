@@ -5,7 +5,8 @@ use std::net::TcpStream;
 
 use pintle_e2e::{Cluster, Files, GrpcClient, Server};
 use pintle_proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, SnapshotRequest,
+    SnapshotResponse,
 };
 use pintle_proto::rpc;
 use pintle_proto::v3electionpb::CampaignRequest;
@@ -60,6 +61,30 @@ fn silent_and_frozen_clients_do_not_delay_a_stop() {
     });
     clients[2].read_exact(&mut [0; 9]).unwrap();
     cluster.stop(0).unwrap();
+}
+
+#[test]
+fn a_snapshot_that_is_moving_arrives_whole_during_a_stop() {
+    let mut cluster = Cluster::start("stop-snapshot", &[&Server::pintle()], &[LONG_GRACE]).unwrap();
+    for key in 0..8 {
+        let (key, value) = (key.to_string().into(), vec![7; 1 << 20].into());
+        cluster.call(0, &PutRequest { key, value, ..PutRequest::default() }).unwrap();
+    }
+    let member = cluster.member(0);
+    cluster.runtime().block_on(async {
+        let client = GrpcClient::connect_with_windows(member.address(), 1 << 16, 1 << 16);
+        let mut snapshot = client.await.unwrap().open(rpc::SNAPSHOT.path).await.unwrap();
+        snapshot.send_last(&SnapshotRequest {}).unwrap();
+        let mut last = snapshot.next::<SnapshotResponse>().await.unwrap().unwrap();
+        member.stop_without_waiting().unwrap();
+        while let Some(part) = snapshot.next::<SnapshotResponse>().await.unwrap() {
+            last = part;
+            // The download must outlast the streams that a stop ends.
+            tokio::time::sleep(std::time::Duration::from_millis(4)).await;
+        }
+        assert_eq!((last.remaining_bytes, last.blob.len()), (0, 32), "the checksum comes last");
+    });
+    cluster.wait_for_exit(0).unwrap();
 }
 
 #[test]
