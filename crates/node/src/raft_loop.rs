@@ -7,7 +7,7 @@
 //! `apply`, `apply_ahead`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`,
 //! `failover`, `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`,
 //! `install_snapshot`, `lost_log`, `lost_position`, `first_vote`, `history`, `history_marker`,
-//! `held_forwarded`, `publications`, `unneeded_entries`, `v2`, `serving_learner`.
+//! `held_forwarded`, `publications`, `unneeded_entries`, `v2`, `serving_learner`, `stalled_log`.
 
 mod apply;
 mod apply_ahead;
@@ -38,6 +38,7 @@ mod publications;
 pub(crate) mod queue;
 mod read_index;
 mod serving_learner;
+mod stalled_log;
 mod supervision;
 mod unneeded_entries;
 mod unrenewed_file;
@@ -366,6 +367,7 @@ impl RaftLoop {
         self.answer_reads();
         self.follow_up.commit = self.begin_commit();
         self.context.member_status.syncs_log.set(self.pending_appends.is_syncing());
+        self.context.member_status.has_stalled_log.set(self.is_sync_stalled());
         Ok(std::mem::take(&mut self.follow_up))
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct MemberStatus {
     pub(crate) delays_proposals: Flag,
     /// Whether a sync of the log is in progress on its thread.
     pub(crate) syncs_log: Flag,
+    /// Whether that sync or the last one has taken `--disk-stall-timeout`.
+    pub(crate) has_stalled_log: Flag,
     /// This member has lost a part of its raft log, and does not vote until it is restarted.
     pub(crate) log_lost: Flag,
     /// This member has lost contact or needs a snapshot, and has not caught up since.

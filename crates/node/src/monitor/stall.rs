@@ -1,7 +1,8 @@
 //! The detection of a stalled disk.
 //!
 //! The guarantee: a disk operation that takes longer than `--disk-stall-timeout` is reported while
-//! it is in progress, and a pause of the whole process is not.
+//! it is in progress, and a pause of the whole process is not. A stall of the log is reported until
+//! one of its syncs is shorter than that.
 //!
 //! A client's read that stalls continues on another thread. A large range whose reply has begun
 //! fails with `Unavailable` instead, so that the client repeats it. A follower whose log is stalled
@@ -23,15 +24,22 @@ struct StallDetector {
     /// The start and the age of the oldest operation at the previous look.
     previous: Option<(Duration, Duration)>,
     slow_until: Duration,
+    is_stalled: bool,
 }
 
 impl StallDetector {
     fn new(timeout: Duration) -> Self {
-        Self { timeout, previous: None, slow_until: Duration::ZERO }
+        Self { timeout, previous: None, slow_until: Duration::ZERO, is_stalled: false }
     }
 
-    /// Returns the state, given the start of the oldest operation in progress.
-    fn observe(&mut self, now: Duration, oldest: Option<Duration>) -> DiskState {
+    /// Returns the state, given the start of the oldest operation in progress, and whether the raft
+    /// loop counts its log as stalled. That alone begins no stall, because a pause causes it too.
+    fn observe(
+        &mut self,
+        now: Duration,
+        oldest: Option<Duration>,
+        has_stalled_log: bool,
+    ) -> DiskState {
         let current = oldest.map(|start| (start, now.saturating_sub(start)));
         // The age counts only if the operation is still there at the next look. After a pause of
         // the process it is old, but its thread has had no chance to end it.
@@ -41,7 +49,11 @@ impl StallDetector {
         if age >= self.timeout / 4 && confirmed.is_some() {
             self.slow_until = now + SLOW_TIME;
         }
-        match age >= self.timeout {
+        // The raft loop needs a moment to report a sync that it has made itself.
+        let has_just_ended = previous.is_some_and(|(_, age)| age >= self.timeout);
+        let goes_on = self.is_stalled && (has_stalled_log || has_just_ended);
+        self.is_stalled = age >= self.timeout || goes_on;
+        match self.is_stalled {
             true => DiskState::Stalled,
             false if now < self.slow_until => DiskState::Slow,
             false => DiskState::Healthy,
@@ -62,7 +74,8 @@ pub(crate) async fn watch_stalls(driver: &Driver, timeout: Option<Duration>) {
         context.supervise(|| driver.views());
         let Some(detector) = &mut detector else { continue };
         let (oldest, now) = (context.environment.disk.oldest_operation(), context.now());
-        let state = detector.observe(now, oldest.as_ref().map(|operation| operation.start));
+        let start = oldest.as_ref().map(|operation| operation.start);
+        let state = detector.observe(now, start, context.member_status.has_stalled_log.is_set());
         // Before the log lines, which may go to the same disk.
         context.member_status.set_disk_state(state);
         match (state, &stall, oldest) {
@@ -97,12 +110,15 @@ mod tests {
     fn changes(
         looks: impl Iterator<Item = u64>,
         operations: &[(u64, u64)],
+        are_syncs: bool,
     ) -> Vec<(u64, DiskState)> {
         let mut detector = StallDetector::new(Duration::from_secs(2));
         let states = looks.map(|now| {
             let oldest = operations.iter().find(|(start, end)| (*start..*end).contains(&now));
             let oldest = oldest.map(|(start, _)| Duration::from_millis(*start));
-            (now, detector.observe(Duration::from_millis(now), oldest))
+            let last = operations.iter().rfind(|(_, end)| *end < now);
+            let has_stalled_log = are_syncs && last.is_some_and(|(start, end)| end - start >= 2000);
+            (now, detector.observe(Duration::from_millis(now), oldest, has_stalled_log))
         });
         let mut states: Vec<_> = states.collect();
         states.dedup_by_key(|(_, state)| *state);
@@ -112,20 +128,29 @@ mod tests {
     #[test]
     fn a_stall_is_reported_while_it_lasts() {
         assert_eq!(
-            changes((0..30_000).step_by(100), &[(1000, 9000)]),
-            [(0, Healthy), (1600, Slow), (3100, Stalled), (9000, Slow), (18_900, Healthy)]
+            changes((0..30_000).step_by(100), &[(1000, 9000)], false),
+            [(0, Healthy), (1600, Slow), (3100, Stalled), (9100, Slow), (18_900, Healthy)]
+        );
+    }
+
+    #[test]
+    fn a_stall_of_the_log_lasts_until_a_sync_is_shorter_than_the_timeout() {
+        let syncs = [(1000, 7000), (7200, 13_000), (14_000, 20_000), (21_000, 21_010)];
+        assert_eq!(
+            changes((0..40_000).step_by(100), &syncs, true),
+            [(0, Healthy), (1600, Slow), (3100, Stalled), (21_100, Slow), (29_900, Healthy)]
         );
     }
 
     #[test]
     fn a_disk_that_is_always_busy_is_not_stalled() {
         let operations: Vec<_> = (0..100).map(|at| (at * 300, at * 300 + 300)).collect();
-        assert_eq!(changes((0..30_000).step_by(100), &operations), [(0, Healthy)]);
+        assert_eq!(changes((0..30_000).step_by(100), &operations, true), [(0, Healthy)]);
     }
 
     #[test]
     fn a_pause_of_the_process_is_no_stall() {
         let looks = [0, 100, 60_000, 60_100].into_iter();
-        assert_eq!(changes(looks, &[(99, 60_001)]), [(0, Healthy)]);
+        assert_eq!(changes(looks, &[(99, 60_001)], true), [(0, Healthy)]);
     }
 }

@@ -42,8 +42,8 @@ impl RaftLoop {
         }
     }
 
-    fn is_sync_stalled(&self) -> bool {
-        self.pending_appends.sync_time(self.now) >= self.options.stall_timeout
+    pub(super) fn is_sync_stalled(&self) -> bool {
+        self.pending_appends.is_stalled(self.now, self.options.stall_timeout)
     }
 
     /// Answers the confirmed reads whose entries are applied. During a stall these must be durable,

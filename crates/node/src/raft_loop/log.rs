@@ -7,6 +7,7 @@ use std::time::Duration;
 use pintle_raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
 
 use super::RaftLoop;
+use super::stalled_log::StalledLog;
 use crate::log_memory::{SMALL_LOG_BYTES, last_entry_to_drop, memory_after};
 use crate::observability::lifecycle_log;
 use crate::raft_loop::log_writer::{LogJob, StoredEntry};
@@ -29,6 +30,8 @@ enum PendingAppend {
     Entries { ticket: AppendTicket, needs_sync: bool, last_index: u64 },
     /// The record of a snapshot.
     Snapshot(WrittenSnapshot),
+    /// A copy of the hard state, whose sync shows whether a stall has ended.
+    Probe,
 }
 
 impl PendingAppend {
@@ -48,6 +51,7 @@ pub(super) struct PendingAppends {
     syncing: Option<(u64, usize)>,
     last_number: u64,
     last_sync_start: Duration,
+    stall: StalledLog,
 }
 
 impl PendingAppends {
@@ -55,9 +59,9 @@ impl PendingAppends {
         self.syncing.is_some()
     }
 
-    /// Returns the age of the sync that is in progress; zero if there is none.
-    pub(super) fn sync_time(&self, now: Duration) -> Duration {
-        self.syncing.map_or(Duration::ZERO, |_| now.saturating_sub(self.last_sync_start))
+    /// Returns whether the sync in progress or the last one has taken this long.
+    pub(super) fn is_stalled(&self, now: Duration, timeout: Duration) -> bool {
+        self.stall.is_stalled() || (self.is_syncing() && now >= self.last_sync_start + timeout)
     }
 
     fn record_durable(&mut self, index: u64, now: Duration) {
@@ -126,8 +130,10 @@ impl RaftLoop {
     /// Writes and syncs the log on this thread, and reports all appends as done.
     pub(super) fn sync_now(&mut self) -> Result<(), Fatal> {
         if self.pending_appends.waiting.iter().any(PendingAppend::needs_sync) {
+            let begun = self.context.now();
             self.write_now()?;
             self.parts.log.sync()?;
+            self.note_sync(begun, self.context.now());
         }
         // This covers all that a sync on the other thread would.
         self.pending_appends.syncing = None;
@@ -144,6 +150,13 @@ impl RaftLoop {
         let waiting = self.pending_appends.waiting.iter();
         let without_sync = waiting.take_while(|append| !append.needs_sync()).count();
         self.report_appended(without_sync)?;
+        if self.pending_appends.waiting.is_empty()
+            && self.pending_appends.stall.is_probe_due(self.now)
+        {
+            self.unwritten_hard_state = Some(self.parts.raft.storage().hard_state());
+            self.queue_append(&[]);
+            self.pending_appends.waiting.push_back(PendingAppend::Probe);
+        }
         if !self.pending_appends.waiting.is_empty() {
             self.pending_appends.last_number += 1;
             self.pending_appends.last_sync_start = self.now;
@@ -163,11 +176,19 @@ impl RaftLoop {
         match self.pending_appends.syncing {
             Some((syncing, count)) if syncing == number => {
                 self.pending_appends.syncing = None;
+                self.note_sync(self.pending_appends.last_sync_start, self.now);
                 self.report_appended(count)
             }
             // A later sync on this thread has covered it.
             _ => Ok(()),
         }
+    }
+
+    /// Notes the duration of the sync of the oldest waiting appends.
+    fn note_sync(&mut self, start: Duration, end: Duration) {
+        let PendingAppends { waiting, stall, .. } = &mut self.pending_appends;
+        let was_probe = matches!(waiting.front(), Some(PendingAppend::Probe));
+        stall.note_sync(end, end.saturating_sub(start), self.options.stall_timeout, was_probe);
     }
 
     fn report_appended(&mut self, count: usize) -> Result<(), Fatal> {
@@ -179,6 +200,7 @@ impl RaftLoop {
                     self.parts.raft.on_append_done(ticket, &mut self.released)?;
                 }
                 PendingAppend::Snapshot(written) => self.on_snapshot_recorded(&written)?,
+                PendingAppend::Probe => {}
             }
         }
         if let Some(index) = durable_index {

@@ -55,6 +55,28 @@ fn reads_and_writes_are_answered_until_the_sync_counts_as_stalled() {
 }
 
 #[test]
+fn a_stall_lasts_until_a_sync_is_short_which_an_idle_member_makes_by_itself() {
+    let (mut cluster, leader, follower) = stalled_follower();
+    let serves_ahead = |cluster: &mut TestCluster| {
+        let put = cluster.put(follower, "k");
+        run_for(cluster, 200);
+        cluster.outcomes.contains_key(&put)
+    };
+    let end_sync = |cluster: &mut TestCluster| assert!(cluster.member(follower).sync());
+    cluster.put(leader, "k");
+    for _ in 0..3 {
+        run_for(&mut cluster, 3000);
+        end_sync(&mut cluster);
+        assert!(!serves_ahead(&mut cluster));
+    }
+    run_for(&mut cluster, 3000);
+    end_sync(&mut cluster);
+    run_for(&mut cluster, 1000);
+    end_sync(&mut cluster);
+    assert!(serves_ahead(&mut cluster));
+}
+
+#[test]
 fn at_most_eight_mebibytes_are_applied_ahead() {
     let (mut cluster, leader, follower) = stalled_follower();
     for _ in 0..12 {
