@@ -394,13 +394,13 @@ pub const OPTIONS: &[OptionRow] = &[
         "cors",
         ValueKind::Origins,
         "*",
-        "Origins for CORS; * allows all. Unless it is set, plain loopback refuses other sites.",
+        "Origins for CORS; * allows all. If unset, plain loopback refuses other sites.",
     ),
     security(
         "host-whitelist",
         NAMES,
         "*",
-        "Allowed host names in plain HTTP requests, also as sites of web pages; * allows any Host.",
+        "Allowed host names in plain HTTP; * allows all. Listed names are not other sites.",
     )
     .comma_separated(),
     auth("auth-token", TEXT, "simple", "Type of auth tokens: simple, or jwt with its options."),

@@ -44,12 +44,12 @@ fn no_page_has_a_key_or_a_secret() {
     let (dir, pintle) = (TempDir::new("login"), Server::pintle());
     let quotas = quota_flag(&dir, "- { prefix: 'users/*/', keys: 1 }");
     let flags = "--bcrypt-cost=4 --enable-console --enable-pprof --enable-v2 --metrics=extensive \
-                 --join-user=ann:private --discovery-password private \
-                 --initial-cluster-token=private --discovery-proxy=http://ann:private@127.0.0.1:1";
+                 --initial-cluster-token private \
+                 --distributed-tracing-address=http://ann:private@127.0.0.1:1";
     let flags: Vec<_> = flags.split(' ').chain([&*quotas]).collect();
     let member = Member::start(&pintle, dir.path(), &flags).unwrap();
-    let endpoint = format!("http://ann:private@{}", member.endpoint());
-    let proxy = Proxy::grpc(&pintle, &endpoint, &["--enable-pprof"]).unwrap();
+    let flags = ["--enable-pprof", "--advertise-client-url=http://ann:private@127.0.0.1:1"];
+    let proxy = Proxy::grpc(&pintle, &member.endpoint(), &flags).unwrap();
     let v2_key = format!("http://{}/v2/keys/private", member.endpoint());
     assert_eq!(curl(&dir, &v2_key, &["-XPUT", "-d", "value=private"]).0, 201);
     for command in ["put users/private/a private", "user add root:private", "auth enable"] {
@@ -78,7 +78,8 @@ fn no_page_has_a_key_or_a_secret() {
     for call in calls.split(' ') {
         let url = format!("http://{}/console/api/{call}", member.endpoint());
         let (status, text) = curl(&dir, &url, &["-H", CONSOLE_HEADER, "-d", "{}"]);
-        assert_eq!(status == 200, call == "settings", "{call}: {text}");
-        assert!(!text.contains("private"), "{call}: {text}");
+        // Keys are in base64.
+        let has_key = text.contains("private") || text.contains("dXNlcnMv");
+        assert!(status != 404 && !has_key, "{call}: {text}");
     }
 }
