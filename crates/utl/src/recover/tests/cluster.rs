@@ -70,6 +70,7 @@ pub(super) struct Cluster {
     /// The keys of acknowledged puts, with their revisions.
     pub(super) acknowledged: BTreeMap<String, i64>,
     proposed: BTreeMap<u64, String>,
+    defers_commits: bool,
     clock: ManualClock,
     network: Arc<Network>,
 }
@@ -91,12 +92,22 @@ pub(super) fn open(disk: &SimDisk, dir: &str) -> Stepped {
 impl Cluster {
     /// Starts members that have all published their client URLs. `m0` leads.
     pub(super) fn start(size: usize, seed: u64) -> Self {
+        Self::start_with(size, seed, false)
+    }
+
+    /// Like [`Self::start`], but the db files follow the logs as late as those of a real member.
+    pub(super) fn start_deferring_commits(size: usize, seed: u64) -> Self {
+        Self::start_with(size, seed, true)
+    }
+
+    fn start_with(size: usize, seed: u64, defers_commits: bool) -> Self {
         let mut cluster = Self {
             disk: SimDisk::new(seed),
             members: (0..size).map(|_| None).collect(),
             is_isolated: vec![false; size],
             acknowledged: BTreeMap::new(),
             proposed: BTreeMap::new(),
+            defers_commits,
             clock: ManualClock::default(),
             network: Arc::default(),
         };
@@ -128,12 +139,13 @@ impl Cluster {
         self.members[at] = None;
         let all =
             (0..self.members.len()).map(|at| (format!("m{at}"), [format!("http://m{at}:2380")]));
-        let options = Options {
+        let mut options = Options {
             bootstrap: Some(Bootstrap::with_new(all, "")),
             raft: RaftOptions { snapshot_count: 20, catchup_entries: 5, ..RaftOptions::default() },
             enable_v2: true,
             ..Options::new(format!("m{at}"), dir(at))
         };
+        options.storage.defers_commits = self.defers_commits;
         let environment =
             Environment { disk: Arc::new(self.disk.clone()), clock: Arc::new(self.clock.clone()) };
         let mut member = Stepped::bootstrap(&environment, &options, SEGMENT_BYTES).unwrap();

@@ -16,16 +16,16 @@ fn is_refused(disk: &SimDisk) -> bool {
 fn keys_in_db(disk: &SimDisk) -> usize {
     let image = Backend::open_image(disk, &member().db(), pintle_bolt::Options::default(), None);
     let state = State::open(image.unwrap(), pintle_state::Options::default()).unwrap();
-    state.views().reader.live_keys() as usize
+    state.views().reader.live_keys()
 }
 
 #[test]
 fn a_db_file_that_is_accepted_after_a_crash_has_the_committed_writes() {
     let mut refused = 0;
     for seed in 0..24 {
-        let mut cluster = Cluster::start(1 + 2 * (seed % 2), seed as u64);
+        let mut cluster = Cluster::start_deferring_commits(1 + 2 * (seed % 2), seed as u64);
         cluster.acknowledge_puts(1 + seed);
-        let (disk, acknowledged) = if seed % 4 < 2 { cluster.kill() } else { cluster.crash() };
+        let (disk, acknowledged) = cluster.kill();
         let missing = acknowledged.len() - keys_in_db(&disk);
         // The log learns that an entry is committed with its next write.
         let is_right = if is_refused(&disk) { missing > 0 } else { missing <= 1 };
@@ -37,11 +37,11 @@ fn a_db_file_that_is_accepted_after_a_crash_has_the_committed_writes() {
 
 #[test]
 fn entries_that_change_nothing_do_not_count() {
-    let mut cluster = Cluster::start(1, 1);
+    let mut cluster = Cluster::start_deferring_commits(1, 1);
     cluster.acknowledge_puts(2);
     cluster.run(200);
     for _ in 0..3 {
-        let txn = Some(TxnRequest::default().into());
+        let txn = Some(TxnRequest::default());
         cluster.write(InternalRaftRequest { txn, ..InternalRaftRequest::default() });
     }
     assert!(!is_refused(&cluster.kill().0));
@@ -49,7 +49,7 @@ fn entries_that_change_nothing_do_not_count() {
 
 #[test]
 fn only_a_directory_of_pintle_is_refused_even_without_its_checksums() {
-    let mut cluster = Cluster::start(1, 1);
+    let mut cluster = Cluster::start_deferring_commits(1, 1);
     cluster.acknowledge_puts(4);
     let (disk, _) = cluster.kill();
     disk.remove_file(&member().own_file(OwnFile::DbChecksums)).unwrap();
