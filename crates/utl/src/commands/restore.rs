@@ -68,8 +68,9 @@ pub(super) const COMMAND: Command = Command {
             FlagKind::Bool,
             "",
             "choose what Kubernetes and other clients need that watch or cache keys: \
-             --mark-compacted, a large --bump-revision unless it is given, and new IDs. The default of \
-             `pintle snapshot restore`, unless both of those flags or --keep-revision are given",
+             --mark-compacted, a large --bump-revision unless it is given, and new IDs. The \
+             default of `pintle snapshot restore`, unless both of those flags or --keep-revision \
+             are given",
         ),
         flag(
             "skip-hash-check",
