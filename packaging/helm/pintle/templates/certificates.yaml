@@ -7,7 +7,7 @@
 {{- $commonName := include "pintle.commonName" $of }}
 {{- $dnsNames := include "pintle.dnsNames" $of }}
 {{- if not (include "pintle.isGenerated" $of) }}
-{{- /* Certificates that nobody has asked for stay the same if cert-manager is chosen for clients. */}}
+{{- /* Default certificates for peers stay the same if cert-manager is chosen for clients. */}}
 {{- else if or (eq $tls.generator "helm") (not (index $.Values.auth $kind).secureTransport) }}
 {{- $old := lookup "v1" "Secret" (include "pintle.namespace" $) $name }}
 {{- $data := $old.data }}

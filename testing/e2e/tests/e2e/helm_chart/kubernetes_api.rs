@@ -83,7 +83,8 @@ fn kubernetes_accepts_an_installation_and_upgrades() {
     assert_eq!(helm(&["uninstall", "etcd"]).code, 0);
     let installed = helm(&["install", "etcd", &path]);
     assert_eq!(installed.code, 0, "{installed:?}");
-    assert!(before.contains(&secrets(&manifest())[0]));
+    let password = before.iter().find(|line| line.starts_with("etcd-root-password")).unwrap();
+    assert!(secrets(&manifest()).contains(password));
     assert_eq!(helm(&["uninstall", "etcd"]).code, 0);
 
     switch_from_bitnami(&chart, &apiserver);
