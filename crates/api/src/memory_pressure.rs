@@ -5,7 +5,9 @@
 //! of clients and watches, and a member with room takes any number.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// The time for which a measurement is used. It costs as much as several watches.
 const MEASUREMENT_AGE: Duration = Duration::from_millis(1);

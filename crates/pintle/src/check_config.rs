@@ -14,7 +14,7 @@ use pintle_config::options::{
 use pintle_config::sources::{QUOTED_VALUE, Sources};
 use pintle_server::program::{certificate_problems, check_healing_files, file_problems};
 
-use crate::misplaced_data;
+use crate::empty_start;
 use crate::run::print;
 
 /// Prints all options with their values, ignored settings and warnings; errors go to stderr.
@@ -28,7 +28,7 @@ pub(crate) fn run(
     let old_flags: Vec<_> = flags.old.iter().map(|old| old.name.clone()).collect();
     let sources = Sources::read(flags, variables);
     let mut problems = problems(&sources, arguments);
-    problems.extend(misplaced_data::check(&sources.settings, variables));
+    problems.extend(empty_start::check(&sources.settings, variables));
     let mut certificate_warnings = Vec::new();
     // A start goes on in spite of these problems.
     if let (true, Ok(config)) = (problems.is_empty(), MemberConfig::new(&sources.settings, None)) {

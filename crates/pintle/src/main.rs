@@ -6,18 +6,18 @@
 //! Invariant: every failed start has a log line and an exit code that users of etcd know.
 //!
 //! Files in reading order: `main`, `command_line/`, `programs`, `run`, `member`, `greeting`,
-//! `signals`, `systemd`, `allocator`, `check_config`, `misplaced_data`, `command/`, `gateway/`,
+//! `signals`, `systemd`, `allocator`, `check_config`, `empty_start`, `command/`, `gateway/`,
 //! `grpc_proxy/`.
 
 mod allocator;
 mod check_config;
 mod command;
 mod command_line;
+mod empty_start;
 mod gateway;
 mod greeting;
 mod grpc_proxy;
 mod member;
-mod misplaced_data;
 mod programs;
 mod run;
 mod signals;

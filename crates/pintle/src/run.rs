@@ -15,7 +15,7 @@ use pintle_env::RealClock;
 use pintle_logging::{LogConfig, Logger};
 use pintle_server::version;
 
-use crate::{check_config, gateway, greeting, grpc_proxy, member, misplaced_data};
+use crate::{check_config, empty_start, gateway, greeting, grpc_proxy, member};
 
 /// The arguments and environment variables of the process.
 #[derive(Debug)]
@@ -158,7 +158,7 @@ fn read_settings(
     if !result.problems.is_empty() && rest.is_empty() {
         result.problems.extend(check_config::startup_problems(&settings));
     }
-    result.problems.extend(misplaced_data::check(&settings, &invocation.variables));
+    result.problems.extend(empty_start::check(&settings, &invocation.variables));
     result.log_warnings(&settings);
     if let (true, Some(path)) = (result.problems.is_empty(), &settings.path) {
         tracing::info!(

@@ -656,7 +656,12 @@ pub const OPTIONS: &[OptionRow] = &[
         "true",
         "Let clients take turns for writes and large reads.",
     ),
-    extension("max-watches", UINT, "0", "Maximum number of watches on this member; 0 is no limit."),
+    extension(
+        "max-watches",
+        UINT,
+        "0",
+        "Maximum number of watches on this member; 0 is no limit. If not set, memory is the limit.",
+    ),
     extension(
         "max-watches-per-client",
         UINT,
