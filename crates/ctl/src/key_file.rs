@@ -24,6 +24,9 @@ pub(crate) use reader::{ReadOptions, read};
 use serde::{Deserialize, Serialize};
 
 const VERSION: u64 = 1;
+const UNKNOWN_ENCODING: &str = "the list does not show how it is encoded. Add --encoding=text if keys \
+    and values are plain text, --encoding=consul if only the values are base64, or \
+    --encoding=base64 if both are";
 
 /// The meaning of the fields `key` and `value` in a file: `--encoding`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,34 +41,18 @@ pub(crate) enum Encoding {
 
 impl Encoding {
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        [Self::Text, Self::Consul, Self::Base64].into_iter().find(|it| it.name() == name)
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Text => "text",
-            Self::Consul => "consul",
-            Self::Base64 => "base64",
+        match name {
+            "text" => Some(Self::Text),
+            "consul" => Some(Self::Consul),
+            "base64" => Some(Self::Base64),
+            _ => None,
         }
     }
 
-    /// Returns the encoding that the file shows, or that the user has given. It is never guessed
-    /// from the values: words such as `true` and `8080` are valid base64.
+    /// Returns the encoding that the user has given, or else the one that the file shows. It is
+    /// never guessed from the values: words such as `true` and `8080` are valid base64.
     fn choose(of_file: Option<Self>, given: Option<Self>) -> Result<Self, String> {
-        match (of_file, given) {
-            (Some(of_file), Some(given)) if of_file != given => Err(format!(
-                "the file has the encoding {}, not {}: leave out --encoding",
-                of_file.name(),
-                given.name()
-            )),
-            (Some(encoding), _) | (_, Some(encoding)) => Ok(encoding),
-            (None, None) => {
-                Err("the list does not show how it is encoded. Add --encoding=text if \
-                                 keys and values are plain text, --encoding=consul if only the \
-                                 values are base64, or --encoding=base64 if both are"
-                    .to_owned())
-            }
-        }
+        given.or(of_file).ok_or_else(|| UNKNOWN_ENCODING.to_owned())
     }
 
     fn decode(self, key: &str, value: &str) -> Result<PutRequest, String> {
@@ -153,7 +140,19 @@ impl Line {
         text
     }
 
-    fn into_item(self) -> Result<Item, String> {
+    /// Returns whether the line could have been made from the output of `get`.
+    fn has_key_like_base64(&self) -> bool {
+        self.key.as_ref().is_some_and(|key| STANDARD.decode(key).is_ok())
+    }
+
+    /// Converts a line whose fields `key` and `value` have this encoding.
+    fn into_item(mut self, encoding: Encoding) -> Result<Item, String> {
+        if encoding == Encoding::Base64 && self.key_base64.is_none() {
+            self.key_base64 = self.key.take();
+        }
+        if encoding != Encoding::Text && self.value_base64.is_none() {
+            self.value_base64 = self.value.take();
+        }
         match self.pintle_export {
             _ if self == Self::end() => Ok(Item::End),
             Some(VERSION) => bytes_of("prefix", self.prefix, self.prefix_base64).map(Item::Header),

@@ -2,7 +2,7 @@
 //!
 //! The guarantee: without `--cors`, a web page of another site can neither read nor change keys
 //! through plain HTTP on a loopback address. Such an address keeps other machines out, but not the
-//! browser on this one. Programs send no `Origin`, and are not affected.
+//! browser on this one. Programs that send no `Origin` are not affected.
 
 use std::net::IpAddr;
 

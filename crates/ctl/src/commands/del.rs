@@ -59,6 +59,10 @@ pub(super) async fn check_range(context: &mut Context, arguments: &Arguments) ->
         ));
     }
     let Some(end) = arguments.bytes(1) else { return Ok(()) };
+    // An empty end stands for the key alone.
+    if context.is_pintle && end.is_empty() {
+        return Ok(());
+    }
     if context.is_pintle {
         return Err(Error::bad_arguments(format!(
             "del would delete all keys from {} up to but not including {}. If you mean that, add \

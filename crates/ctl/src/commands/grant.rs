@@ -3,6 +3,10 @@
 //! The guarantee: it takes only the steps that are missing, so it can be repeated. Only
 //! `--with-password` needs a new user.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
 use pintle_cli::{FlagKind, flag};
 use pintle_client::ClusterClient;
 use pintle_print::text::quote;
@@ -17,6 +21,7 @@ use pintle_proto::key_range::with_prefix;
 use super::Command;
 use super::user::ask_twice;
 use super::words::exactly;
+use crate::setup::shell_word;
 use crate::{Context, Error};
 
 /// `grant`.
@@ -94,7 +99,7 @@ fn check_prefix(name: &str, kind: Type, prefix: &[u8]) -> Result<(), Error> {
     };
     let range = match prefix.is_empty() {
         true => "--from-key ''".to_owned(),
-        false => format!("--prefix {}", quote(prefix)),
+        false => format!("--prefix {}", shell_word(Path::new(OsStr::from_bytes(prefix)))),
     };
     let kind = kind.as_str_name().to_lowercase();
     Err(Error::bad_arguments(format!(

@@ -124,9 +124,8 @@ impl ConsulKey {
 
     fn check_fields(&self) -> Result<(), String> {
         if OTHER_FIELDS.iter().any(|name| self.field(name).is_some()) {
-            return Err(
-                "this list is not from Consul: import the original output instead".to_owned()
-            );
+            return Err("a list may have only keys and values: import the original output instead"
+                .to_owned());
         }
         if self.field("key").is_none() {
             return Err("an element has no field \"key\"".to_owned());

@@ -7,7 +7,7 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use serde::de::DeserializeSeed as _;
 
 use super::foreign::{ConsulKey, EtcdctlReply, List};
-use super::{Encoding, Item, Line};
+use super::{Encoding, Item, Line, UNKNOWN_ENCODING};
 use crate::input::{RAISE_LIMIT, max_text_bytes};
 
 /// The part of a file in which its first field begins.
@@ -58,10 +58,7 @@ pub(crate) fn read(
         (Some(b'{'), Some(b"header" | b"kvs" | b"count")) => {
             EtcdctlReply { given, take: &mut take }.deserialize(&mut json).and_then(|()| json.end())
         }
-        (Some(b'{'), _) => {
-            Encoding::choose(Some(Encoding::Text), given)?;
-            read_lines(json.into_iter(), &mut take)
-        }
+        (Some(b'{'), _) => read_lines(json.into_iter(), given, &mut take),
         _ => {
             return Err(
                 "line 1: this is not the JSON of `export`, `get -w json` or `consul kv export`"
@@ -79,15 +76,25 @@ pub(crate) fn read(
     })
 }
 
+/// Reads exports, and lines with keys outside of them. Those are text by default, unless all their
+/// keys are valid base64, as after `get -w json | jq -c '.kvs[] | {key, value}'`.
 fn read_lines(
     lines: impl Iterator<Item = serde_json::Result<Line>>,
+    given: Option<Encoding>,
     take: &mut impl FnMut(Result<Item, String>) -> Result<(), String>,
 ) -> serde_json::Result<()> {
     const CUT_OFF: &str = r#"the export is incomplete: its last line, {"end":true}, is missing"#;
-    let mut is_in_export = false;
+    const IS_TEXT: &str = "an export shows its own encoding: leave out --encoding";
+    let encoding = given.unwrap_or(Encoding::Text);
+    let (mut is_in_export, mut is_ambiguous) = (false, given.is_none());
     for line in lines {
-        let item = line?.into_item();
+        let line = line?;
+        is_ambiguous = is_ambiguous && line.has_key_like_base64();
+        let item = line.into_item(encoding);
         match item {
+            Ok(Item::Header(_)) if encoding != Encoding::Text => {
+                return Err(serde::de::Error::custom(IS_TEXT));
+            }
             Ok(Item::Header(_)) if is_in_export => break,
             Ok(Item::Header(_)) => is_in_export = true,
             Ok(Item::End) => is_in_export = false,
@@ -95,7 +102,11 @@ fn read_lines(
         }
         take(item).map_err(serde::de::Error::custom)?;
     }
-    if is_in_export { Err(serde::de::Error::custom(CUT_OFF)) } else { Ok(()) }
+    match (is_in_export, is_ambiguous) {
+        (true, _) => Err(serde::de::Error::custom(CUT_OFF)),
+        (_, true) => Err(serde::de::Error::custom(UNKNOWN_ENCODING)),
+        _ => Ok(()),
+    }
 }
 
 /// Passes a text on byte by byte, as the parser reads it, and notes the line of the last one.

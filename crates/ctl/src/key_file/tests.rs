@@ -64,7 +64,9 @@ fn the_files_of_etcdctl_and_consul_are_read() {
         keys_as(Some(Encoding::Consul), by_hand.as_bytes()).unwrap(),
         [("a".into(), "1".into(), 0), ("b/".into(), "".into(), 0)]
     );
-    assert!(keys(r#"[{"key":"YQ==","mod_revision":2}]"#).unwrap_err().contains("not from Consul"));
+    assert!(
+        keys(r#"[{"key":"YQ==","mod_revision":2}]"#).unwrap_err().contains("only keys and values")
+    );
     assert!(keys(r#"[{"key":"a","val":"MQ=="}]"#).unwrap_err().contains("unknown field"));
     assert!(keys(r#"[{"key":"a","flags":0,"value":["b"]}]"#).unwrap_err().contains("in quotes"));
     assert!(keys(r#"[{"name":"a","value":"MQ=="}]"#).unwrap_err().contains("no field"));
@@ -80,7 +82,7 @@ fn a_list_that_does_not_show_its_encoding_needs_the_flag() {
     let list = r#"[{"key":"YQ==","value":"Yg=="}]"#;
     let without_header = format!(r#"{{"kvs":{list}}}"#);
     let of_txn = format!(r#"{{"header":{{"revision":3}},"kvs":{list}}}"#);
-    for file in [list, &without_header, &of_txn] {
+    for file in [list, &without_header, &of_txn, list.trim_matches(['[', ']'])] {
         assert!(keys(file).unwrap_err().contains("Add --encoding=text"), "{file}");
         for (name, key, value) in
             [("text", "YQ==", "Yg=="), ("consul", "YQ==", "b"), ("base64", "a", "b")]
@@ -95,16 +97,24 @@ fn a_list_that_does_not_show_its_encoding_needs_the_flag() {
 }
 
 #[test]
-fn the_flag_must_not_contradict_the_file() {
-    for (file, own) in [
-        (r#"{"key":"YQ==","value":"Yg=="}"#, Encoding::Text),
-        (r#"[{"key":"YQ==","flags":0,"value":"Yg=="}]"#, Encoding::Consul),
-        (r#"{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","value":"Yg=="}]}"#, Encoding::Base64),
+fn the_flag_overrules_what_an_edited_file_shows_but_not_an_export() {
+    for file in [
+        r#"{"key":"YQ==","value":"true"}"#,
+        r#"[{"key":"YQ==","flags":0,"value":"true"}]"#,
+        r#"{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","value":"true"}]}"#,
     ] {
-        for given in [Encoding::Text, Encoding::Consul, Encoding::Base64] {
-            assert_eq!(keys_as(Some(given), file.as_bytes()).is_ok(), given == own, "{file}");
-        }
+        let read = keys_as(Some(Encoding::Text), file.as_bytes());
+        assert_eq!(read.unwrap(), [("YQ==".into(), "true".into(), 0)], "{file}");
     }
+    let export = r#"{"pintle_export":1,"prefix":""} {"key":"YQ==","value":"Yg=="} {"end":true}"#;
+    assert_eq!(keys(export).unwrap(), [("YQ==".into(), "Yg==".into(), 0)]);
+    assert!(keys_as(Some(Encoding::Base64), export.as_bytes()).unwrap_err().contains("leave out"));
+}
+
+#[test]
+fn lines_are_text_unless_all_their_keys_could_be_base64() {
+    let lines = r#"{"key":"YQ==","value":"Yg=="} {"key":"/app/port","value":"8080"}"#;
+    assert_eq!(keys(lines).unwrap()[1], ("/app/port".into(), "8080".into(), 0));
 }
 
 #[test]

@@ -18,7 +18,9 @@ use crate::Error;
 /// Fails if the file is the db file of a member of pintle, and lacks committed writes of its log.
 /// It takes no lock, so the member may still run.
 pub(crate) fn refuse_lagging_db(disk: &dyn Disk, db: &Path) -> Result<(), Error> {
-    let member = std::path::absolute(db).ok().and_then(|db| MemberDir::of_db(&db));
+    // The file can be a link into a member's directory, and that directory can contain links.
+    let paths = [db.canonicalize(), std::path::absolute(db)];
+    let member = paths.iter().flatten().find_map(|db| MemberDir::of_db(db));
     // The checksums cannot tell which program wrote the file last: a power failure outdates them.
     let is_of_pintle = |member: &MemberDir| disk.exists(&member.own_dir()).unwrap_or(false);
     let Some(member) = member.filter(is_of_pintle) else { return Ok(()) };
