@@ -28,7 +28,8 @@ pub enum Error {
     /// A member without a key has found the newest base encrypted.
     #[error(
         "the newest base {0} is encrypted, so this member uploads nothing without a key: set \
-         --backup-key-file, or use another --backup-url for unencrypted backups"
+         --backup-key-file, or use another --backup-url for unencrypted backups. If that base is \
+         another cluster's, move its directory out of the target"
     )]
     Encrypted(String),
     /// A later release has written an object.

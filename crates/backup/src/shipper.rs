@@ -161,6 +161,8 @@ struct CaughtUp {
 enum Clearance {
     /// The run must look before its next upload.
     Due,
+    /// The run must look before it uploads its next base, which would hide an encrypted one.
+    DueForBase,
     Given,
     /// The target has denied the listing. If it refuses an upload too, the credentials may just be
     /// invalid for a while.
@@ -358,13 +360,17 @@ impl Shipper {
             return Ok(());
         }
         if run.clearance == Clearance::Due || self.store.lacks_run(run.id) {
-            run.clearance = match self.list_for_uploads() {
-                Ok(_) => Clearance::Given,
-                Err(error) if is_refusal(&error) => Clearance::Assumed,
-                Err(error) => return Err(error),
-            };
+            run.clearance = self.look_for_encryption()?;
         }
         Ok(())
+    }
+
+    fn look_for_encryption(&mut self) -> Result<Clearance, Error> {
+        match self.list_for_uploads() {
+            Ok(_) => Ok(Clearance::Given),
+            Err(error) if is_refusal(&error) => Ok(Clearance::Assumed),
+            Err(error) => Err(error),
+        }
     }
 
     /// Checks at once that the target still has the base that was just uploaded. A volume may have
@@ -506,6 +512,9 @@ impl Shipper {
             run.notes.pop();
         }
         self.upload_segment(run)?;
+        if run.clearance == Clearance::DueForBase {
+            run.clearance = self.look_for_encryption()?;
+        }
         if run.base.as_ref().is_some_and(BaseUpload::lacks_only_manifest) {
             self.check_for_emptied_target(run)?;
         }
@@ -541,8 +550,9 @@ impl Shipper {
         {
             let time = self.buffer.time_of_base(image.applied().index);
             self.begin_base(run, image, time);
-            // It would hide an encrypted base that has arrived since the last one.
-            run.clearance = Clearance::Due;
+            if !self.store.has_key() && run.clearance != Clearance::Due {
+                run.clearance = Clearance::DueForBase;
+            }
             return Ok(Duration::ZERO);
         }
         Ok(run.log_due.saturating_sub(self.buffer.now()).min(POLL_INTERVAL))

@@ -32,7 +32,11 @@ impl Sources {
         };
         if path.is_empty() {
             let (notices, conflicts) = environment::apply(&mut flags, variables);
-            flags.mentions = mentions::of_variables(variables, false);
+            flags.mentions = mentions::of_swallowed_flags(&flags);
+            // A variable that a flag shadows stops the start with an error of its own.
+            if conflicts.is_empty() {
+                flags.mentions.extend(mentions::of_variables(variables, false));
+            }
             old_settings::apply(&mut flags, problems);
             return Sources { settings: flags, notices, conflicts };
         }

@@ -129,6 +129,19 @@ fn only_a_denied_listing_lets_a_member_upload_without_a_look() {
 }
 
 #[test]
+fn the_log_of_a_run_goes_on_while_its_next_base_waits_for_a_listing() {
+    let mut place = Place::new();
+    let bucket = place.use_bucket();
+    let mut cluster = place.start(1, 1);
+    cluster.work(1);
+    bucket.fail(None, Some(ErrorKind::TimedOut));
+    cluster.work(9);
+    bucket.fail(None, None);
+    assert_eq!(place.catalog().runs[0].bases.len(), 1);
+    assert_eq!(place.find(Point::Newest, None), Ok((11, 1)));
+}
+
+#[test]
 fn a_volume_that_is_mounted_under_a_run_gets_nothing_readable() {
     let (mut place, mut cluster) = Place::encrypted();
     let (before, volume) = (place.objects(), Directory::new(Arc::new(SimDisk::new(3)), "/".into()));

@@ -2,13 +2,13 @@
 //!
 //! A start compares these with the resulting settings, to find a protection that was dropped.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 
 use pintle_cli::most_similar;
 
 use super::advice::trim_quotes;
 use super::yaml::WrittenKey;
-use super::{OPTIONS, OptionRow, Settings, Source, environment};
+use super::{OPTIONS, OptionRow, Settings, Source, ValueKind, environment, find};
 
 /// A flag, variable or key whose value is neither empty nor false.
 #[derive(Debug, Clone)]
@@ -29,6 +29,7 @@ const UNKNOWN: &str = "no option has this name";
 const MISPLACED: &str = "no option has this name in this place of the file";
 const REPEATED: &str = "a repeated key or section replaces it";
 const LATER_DOCUMENT: &str = "only the first YAML document of the file is read";
+const SWALLOWED: &str = "it is read as the value of the flag before it, which has none";
 const BESIDE_FILE: &str = "the config file replaces all flags and variables";
 
 /// Old and likely names of options that are too different to count as misspellings.
@@ -39,11 +40,11 @@ const OTHER_NAMES: [(&str, &[&str]); 12] = [
     ("client-cert-allowed-hostname", &["allowed-hostname"]),
     ("client-crl-file", &["crl-file"]),
     ("peer-client-cert-auth", &["peer-cert-auth"]),
-    ("peer-trusted-ca-file", &["peer-ca-file", "peer-trusted-ca"]),
-    ("peer-cert-allowed-cn", &["peer-allowed-cn"]),
+    ("peer-trusted-ca-file", &["peer-ca-file", "peer-trusted-ca", "peer-client-trusted-ca-file"]),
+    ("peer-cert-allowed-cn", &["peer-allowed-cn", "peer-client-cert-allowed-cn"]),
     ("peer-cert-allowed-hostname", &["peer-allowed-hostname"]),
     ("peer-crl-file", &["peer-client-crl-file"]),
-    ("backup-key-file", &["backup-key"]),
+    ("backup-key-file", &["backup-key", "backup-keys", "backup-key-path"]),
     ("audit-log", &["audit-log-file", "audit-log-path"]),
 ];
 
@@ -58,7 +59,8 @@ const TLS_SECTIONS: [(&str, &str); 4] = [
 /// Returns the mentions among flags that a config file replaces.
 pub(crate) fn of_flags(flags: &Settings) -> impl Iterator<Item = Mention> {
     let is_given = |row: &&OptionRow| {
-        flags.source(row.name) == Source::Flag && is_on(&flags.value(row.name).to_string())
+        flags.source(row.name) == Source::Flag
+            && is_on(row.name, &flags.value(row.name).to_string())
     };
     OPTIONS.iter().filter(is_given).map(|row| Mention {
         name: format!("--{}", row.name),
@@ -68,16 +70,36 @@ pub(crate) fn of_flags(flags: &Settings) -> impl Iterator<Item = Mention> {
     })
 }
 
+/// Returns the flags that have become the value of another one, as in `--name $UNSET --audit-log=x`.
+pub(crate) fn of_swallowed_flags(flags: &Settings) -> Vec<Mention> {
+    let mention = |row: &OptionRow| {
+        let text = flags.value(row.name).to_string();
+        let flag = text.strip_prefix('-')?.trim_prefix('-');
+        let (name, value) = flag.split_once('=').unwrap_or((flag, "true"));
+        let option = meant_option(&[name.to_owned()]).filter(|option| is_on(option, value))?;
+        Some(Mention { name: format!("--{option}"), option, line: None, reason: SWALLOWED })
+    };
+    OPTIONS
+        .iter()
+        .filter(|row| flags.source(row.name) == Source::Flag)
+        .filter_map(mention)
+        .collect()
+}
+
 /// Returns the mentions among variables.
 pub(crate) fn of_variables(variables: &[(OsString, OsString)], has_file: bool) -> Vec<Mention> {
     let reason = if has_file { BESIDE_FILE } else { UNKNOWN };
-    let mention = |name: &OsStr| {
+    let mention = |(name, value): &(OsString, OsString)| {
         let name = name.display().to_string();
         let option = meant_option(&[environment::option_name(&name)?])?;
-        Some(Mention { name, option, line: None, reason })
+        is_on(option, &value.to_string_lossy()).then_some(Mention {
+            name,
+            option,
+            line: None,
+            reason,
+        })
     };
-    let set = variables.iter().filter(|(_, value)| is_on(&value.to_string_lossy()));
-    set.filter_map(|(name, _)| mention(name)).collect()
+    variables.iter().filter_map(mention).collect()
 }
 
 /// Returns the mentions among the keys of a config file, which must be in the order of the file.
@@ -90,9 +112,6 @@ pub(super) fn of_keys(keys: &[WrittenKey]) -> Vec<Mention> {
         let is_known = is_known_key(&key.path);
         if sections.is_empty() {
             open_side = side_of(last).or(open_side.filter(|_| !is_known));
-        }
-        if !key.values.iter().any(|value| is_on(value)) {
-            continue;
         }
         let name = key.path.join(".");
         // The manual writes nested keys with dots, so some files do too.
@@ -112,14 +131,20 @@ pub(super) fn of_keys(keys: &[WrittenKey]) -> Vec<Mention> {
             (true, false) => MISPLACED,
         };
         let mention = |option| Mention { name: name.clone(), option, line: Some(key.line), reason };
-        mentions.extend(options.into_iter().flatten().map(mention));
+        let is_asked_for = |option: &&str| key.values.iter().any(|value| is_on(option, value));
+        mentions.extend(options.into_iter().flatten().filter(is_asked_for).map(mention));
     }
     mentions
 }
 
-fn is_on(value: &str) -> bool {
+/// Returns whether a value would turn an option on. A path is no value for a switch, so a client's
+/// `ETCD_CLIENT_CERT_PATH` is no misspelling of `ETCD_CLIENT_CERT_AUTH`.
+fn is_on(option: &str, value: &str) -> bool {
     let value = trim_quotes(value).to_ascii_lowercase();
-    !matches!(value.as_str(), "" | "false" | "f" | "0" | "no" | "n" | "off")
+    match find(option).map(|row| row.kind) {
+        Some(ValueKind::Bool) => matches!(value.as_str(), "true" | "t" | "1" | "yes" | "y" | "on"),
+        _ => !matches!(value.as_str(), "" | "false" | "f" | "0" | "no" | "n" | "off"),
+    }
 }
 
 fn is_known_key(path: &[String]) -> bool {
@@ -136,13 +161,13 @@ fn option_in_section(side: &str, key: &str) -> Option<&'static str> {
     meant_option(&[format!("{side}-{key}"), format!("{side}-cert-{key}"), key.to_owned()])
 }
 
-/// Returns the option that has one of these names, or else a similar one. Letter case and
-/// punctuation do not count.
+/// Returns the option that has one of these names, or else a similar one. Letter case,
+/// punctuation and the prefix of variables do not count.
 fn meant_option(names: &[String]) -> Option<&'static str> {
     let letters = |name: &str| {
         let mut letters = name.to_ascii_lowercase();
         letters.retain(|letter| letter.is_ascii_alphanumeric());
-        letters.trim_prefix("experimental").to_owned()
+        letters.trim_prefix("etcd").trim_prefix("experimental").to_owned()
     };
     let options = OPTIONS.iter().map(|row| row.name).chain([CLIENT_ALLOWED_CN]);
     let options: Vec<_> = options.map(|option| (letters(option), option)).collect();

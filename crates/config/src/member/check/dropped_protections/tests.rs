@@ -59,6 +59,14 @@ fn an_ignored_variable_that_asks_for_a_protection_is_refused() {
 }
 
 #[test]
+fn a_flag_that_becomes_the_value_of_another_one_is_refused() {
+    for flag in ["--trusted-ca-file=a", "--client-cert-auth", "--audit-log=a"] {
+        let text = problems(&format!("{URLS} {PAIRS} --initial-cluster-token {flag}"), "");
+        assert!(text.contains("read as the value of the flag before it"), "{flag}: {text}");
+    }
+}
+
+#[test]
 fn a_check_that_the_listener_does_not_make_is_refused() {
     for (words, reason) in [
         ("--auto-tls --client-cert-auth", "--auto-tls checks no"),
@@ -95,6 +103,7 @@ fn an_ignored_key_that_asks_for_a_protection_is_refused() {
         (format!("{asking}  client-cert-auth: false"), "repeated"),
         ("backup-url: file:///a\nbackup-keyfile: a".into(), "encrypted backups"),
         ("backup-url: file:///a\nbackup: {key-file: a}".into(), "encrypted backups"),
+        (format!("{CLIENT}ETCD_CLIENT_CERT_AUTH: true"), "the clients' certificates"),
         (format!("{CLIENT}  audit-log: a"), "an audit log"),
         ("audit-log: ''\nexperimental-audit-log: a".into(), "an audit log"),
     ] {
@@ -134,6 +143,7 @@ fn flags_and_variables_that_drop_no_protection_are_accepted() {
         "ETCD_BACKUP_KEYFILE=a",
         // Variables of clients and of Kubernetes.
         "ETCD_CACERT=a ETCD_CA_CERT_FILE=a ETCD_CLIENT_CA_FILE=a ETCD_CERT_PATH=a ETCDCTL_CA_FILE=a",
+        "ETCD_CLIENT_CERT_PATH=/a ETCD_PEER_CLIENT_CERT_DATA=a",
         "ETCD_CLIENT_CRT_FILE=a ETCD_PEER_URL_FILE=a ETCD_AUDIT_PORT=a ETCD_CLIENT_PORT=a",
     ] {
         assert_eq!(problems(&format!("{URLS} {PAIRS} {words}"), ""), "", "{words}");
