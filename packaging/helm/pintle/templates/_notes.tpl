@@ -31,9 +31,11 @@ An even number of members tolerates no more failures than one member less.
 WARNING: `command` replaces the script that enables authentication. A pod without data starts only if
 your command runs `/opt/bitnami/scripts/etcd/entrypoint.sh /opt/bitnami/scripts/etcd/run.sh`.
 {{- end }}
-{{- if and (include "pintle.hasAuthentication" .) (not (include "pintle.usesTls" (dict "context" . "kind" "peer"))) }}
+{{- $peerTls := include "pintle.tlsEnv" (dict "context" . "kind" "peer") }}
+{{- $checksPeers := or (contains "TRUSTED_CA_FILE" $peerTls) (contains "CLIENT_CERT_AUTH" $peerTls) }}
+{{- if and (include "pintle.hasAuthentication" .) (not $checksPeers) }}
 
-WARNING: the members have no TLS between them (auth.peer.secureTransport). Every pod that reaches their
+WARNING: the members do not check each other's certificates (auth.peer). Every pod that reaches their
 peer port counts as a member, so your network plugin must enforce network policies.
 {{- end }}
 {{- if and .Values.auth.client.secureTransport (hasKey (include "pintle.clientEnv" . | fromYaml) "ETCDCTL_INSECURE_SKIP_TLS_VERIFY") }}

@@ -39,9 +39,9 @@ uninstallation, like the volumes. It is up to date only while the chart writes i
 {{- end -}}
 {{- end -}}
 
-{{/* Not empty if clients need a password or a certificate. */}}
+{{/* Not empty if clients need a password or a certificate. A secret with variables may have a password. */}}
 {{- define "pintle.hasAuthentication" -}}
-{{- $hasVariable := contains "ETCD_ROOT_PASSWORD" (toJson .Values.extraEnvVars) -}}
+{{- $hasVariable := or .Values.extraEnvVarsSecret (contains "ETCD_ROOT_PASSWORD" (toJson .Values.extraEnvVars)) -}}
 {{- with .Values.auth -}}
 {{- if or .rbac.create $hasVariable .client.enableAuthentication (and .client.secureTransport .client.caFilename) }}true{{ end -}}
 {{- end -}}
@@ -67,7 +67,7 @@ uninstallation, like the volumes. It is up to date only while the chart writes i
 {{- if .existing.isKnown -}}
 {{- fail (printf "the members of %s may have data, but nothing records whether they have used TLS between them: %s" (include "pintle.fullname" .) $advice) -}}
 {{- end -}}
-{{- fail (printf "without access to Kubernetes, as in `helm template` or Argo CD, the chart cannot tell whether this release is new. For a new one, set auth.peer.secureTransport=true. For an existing one, %s" $advice) -}}
+{{- fail (printf "without access to Kubernetes, as in `helm template`, Argo CD or --dry-run without =server, the chart cannot tell whether this release is new. For a new one, set auth.peer.secureTransport=true. For an existing one, %s" $advice) -}}
 {{- else if and (not .existing.pod) (has $existing (list "http" "https")) (ne $existing $scheme) -}}
 {{- fail (printf "auth.peer.secureTransport differs from that of the volumes, whose members know each other by %s: leave the value out. If that is not so, run `kubectl -n %s annotate secret %s pintle/peer-scheme-` first" $existing (include "pintle.namespace" .) (include "pintle.passwordSecret" .)) -}}
 {{- end -}}

@@ -6,10 +6,12 @@
 {{- $name := include "pintle.tlsSecret" $of }}
 {{- $commonName := include "pintle.commonName" $of }}
 {{- $dnsNames := include "pintle.dnsNames" $of }}
+{{- $old := lookup "v1" "Secret" (include "pintle.namespace" $) $name }}
+{{- $wasIssued := dig "metadata" "annotations" "cert-manager.io/certificate-name" "" $old }}
+{{- $isAskedFor := or (index $.Values.auth $kind).secureTransport $wasIssued }}
 {{- if not (include "pintle.isGenerated" $of) }}
 {{- /* Default certificates for peers stay the same if cert-manager is chosen for clients. */}}
-{{- else if or (eq $tls.generator "helm") (not (index $.Values.auth $kind).secureTransport) }}
-{{- $old := lookup "v1" "Secret" (include "pintle.namespace" $) $name }}
+{{- else if or (eq $tls.generator "helm") (not $isAskedFor) }}
 {{- $data := $old.data }}
 {{- $days := 3650 }}
 {{- $annotations := dict }}

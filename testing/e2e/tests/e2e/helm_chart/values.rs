@@ -126,8 +126,10 @@ fn values_that_weaken_authentication_get_a_warning() {
     let own = "--set=auth.client.secureTransport=true,auth.client.existingSecret=own";
     assert!(chart.notes(&[own]).contains("WARNING: without auth.client.caFilename"));
     assert!(chart.notes(&["--set=command[0]=etcd"]).contains("WARNING: `command`"));
-    let open = chart.notes(&["--set=auth.peer.secureTransport=false"]);
-    assert!(open.contains("WARNING: the members have no TLS"), "{open}");
+    for value in ["secureTransport=false", "useAutoTLS=true", "existingSecret=own"] {
+        let notes = chart.notes(&[&format!("--set=auth.peer.{value}")]);
+        assert!(notes.contains("WARNING: the members do not check each other"), "{value}: {notes}");
+    }
 }
 
 #[test]
