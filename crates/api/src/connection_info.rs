@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::budget::Account;
+use crate::connection_memory::CountedConnection;
 
 /// The requests that a listener accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,4 +34,13 @@ pub(crate) struct ConnectionInfo {
     pub(crate) listener_kind: ListenerKind,
     /// The connection's use of the budget; `None` if there is no budget.
     pub(crate) account: Option<Arc<Account>>,
+    /// The connection's place among those of its listener; `None` if it has no socket.
+    pub(crate) counted: Option<Arc<CountedConnection>>,
+}
+
+impl ConnectionInfo {
+    /// Notes that the connection makes a call.
+    pub(crate) fn note_call(&self) {
+        self.counted.iter().for_each(|counted| counted.note_call());
+    }
 }

@@ -1,11 +1,11 @@
 //! The memory of the connections of one listener.
 //!
-//! The guarantee: a listener accepts no connection that would take the member beyond its memory
-//! limit. Each listener counts only its own connections, so a flood of clients keeps nobody from
-//! the metrics port.
+//! The guarantee: idle connections do not take the member beyond its memory limit, also if they
+//! make their first calls later. Each listener counts only its own connections, so a flood of
+//! clients keeps nobody from the metrics port.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ pub(crate) struct ConnectionMemory {
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     open: AtomicUsize,
-    /// The connections whose handshake has not ended. They have not taken their memory yet.
+    /// The connections that have made no call. They have not taken their memory yet.
     starting: AtomicUsize,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Counts {
 #[derive(Debug)]
 pub(crate) struct CountedConnection {
     counts: Arc<Counts>,
-    is_starting: bool,
+    is_starting: AtomicBool,
 }
 
 impl ConnectionMemory {
@@ -72,18 +72,20 @@ impl CountedConnection {
     pub(crate) fn new(counts: &Arc<Counts>) -> Self {
         counts.open.fetch_add(1, Relaxed);
         counts.starting.fetch_add(1, Relaxed);
-        Self { counts: Arc::clone(counts), is_starting: true }
+        Self { counts: Arc::clone(counts), is_starting: true.into() }
     }
 
-    /// Notes that the handshake has ended.
-    pub(crate) fn note_start(&mut self) {
-        self.counts.starting.fetch_sub(usize::from(std::mem::take(&mut self.is_starting)), Relaxed);
+    /// Notes that the connection makes a call, after which its memory can be measured.
+    pub(crate) fn note_call(&self) {
+        if self.is_starting.swap(false, Relaxed) {
+            self.counts.starting.fetch_sub(1, Relaxed);
+        }
     }
 }
 
 impl Drop for CountedConnection {
     fn drop(&mut self) {
-        self.note_start();
+        self.note_call();
         self.counts.open.fetch_sub(1, Relaxed);
     }
 }
@@ -93,14 +95,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_count_with_their_future_memory_until_their_handshakes_end() {
+    fn connections_count_with_their_future_memory_until_their_first_calls() {
         let counts = Arc::default();
         let pressure = MemoryPressure::with_measure(128 << 20, || Some(40 << 20));
         let mut memory = ConnectionMemory::new(Some(pressure), Arc::clone(&counts));
         let accept = || memory.has_room().then(|| CountedConnection::new(&counts));
-        let mut connections: Vec<_> = std::iter::from_fn(accept).take(100_000).collect();
+        let connections: Vec<_> = std::iter::from_fn(accept).take(100_000).collect();
         assert_eq!(connections.len(), (56 << 20) / (CONNECTION_BYTES + SOCKET_BYTES) + 1);
-        connections.iter_mut().for_each(CountedConnection::note_start);
+        connections.iter().for_each(CountedConnection::note_call);
         assert!(memory.has_room(), "the measurement now includes them");
         drop(connections);
         assert_eq!((counts.open.load(Relaxed), counts.starting.load(Relaxed)), (0, 0));

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use http::header::{CONNECTION, HeaderValue};
 use http_body_util::BodyExt as _;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -99,12 +100,21 @@ where
         async move {
             let (mut parts, body) = request.into_parts();
             let (listener_kind, peer) = (info.listener_kind, info.peer);
+            let has_large_head = head_bytes(&parts) > MAX_HTTP1_READ_BYTES;
+            info.note_call();
             parts.extensions.insert(info);
             let mut request =
                 Request::new(parts, body.map_err(|_| BodyAborted).boxed_unsync(), peer);
             request.client_gone = Some(Box::pin(poll_fn(move |cx| stream.poll_closed(cx))));
             request.upgraded = Some(upgrade_slot);
-            let response = host.answer(listener_kind, request).await;
+            let mut response = host.answer(listener_kind, request).await;
+            if has_large_head {
+                // An idle connection would keep the buffer that has grown for this head.
+                response
+                    .headers_mut()
+                    .entry(CONNECTION)
+                    .or_insert(HeaderValue::from_static("close"));
+            }
             Ok::<_, !>(response)
         }
     });
@@ -135,6 +145,12 @@ where
         hold.keep_during(session, transferred_bytes).await;
     }
     Ok(())
+}
+
+/// Returns the size of the target and the headers of a request.
+fn head_bytes(head: &http::request::Parts) -> usize {
+    let headers = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+    head.uri.path_and_query().map_or(0, |target| target.as_str().len()) + headers.sum::<usize>()
 }
 
 /// A stream with bytes that were already read from it.

@@ -234,7 +234,7 @@ fn start_task<H: Host>(
             let has_room = move || memory.has_room();
             running.spawn(pintle_net::accept_loop(listener, stopped, has_room, serve, |_| {}));
         }
-        Task::Serve { connection, mut counted, config } => {
+        Task::Serve { connection, counted, config } => {
             let Connection { stream, peer } = connection;
             let Ok(stream) = stream.onto_current_runtime() else { return };
             let local = stream.local_address();
@@ -250,7 +250,6 @@ fn start_task<H: Host>(
                     _ = stop.wait_for(|stop| *stop) => None,
                     secured = handshake => secured,
                 };
-                counted.note_start();
                 if let Some(AcceptedStream { stream, is_tls, common_name }) = secured {
                     let info = ConnectionInfo {
                         peer,
@@ -259,6 +258,7 @@ fn start_task<H: Host>(
                         common_name,
                         listener_kind: config.kind,
                         account: host.open_account(),
+                        counted: Some(Arc::new(counted)),
                     };
                     http_connection::serve(host, stream, info, stop).await;
                 }

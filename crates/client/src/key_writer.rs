@@ -145,7 +145,8 @@ impl KeyWriter {
                 None => PutOutcome::Created,
             };
             if matches!(outcome, PutOutcome::Created | PutOutcome::Overwritten) {
-                txn.compare.extend(replaces.map(|_| has_revision(put.key.clone(), revision)));
+                // Also if any version may be replaced: a repeated put must not take effect twice.
+                txn.compare.push(has_revision(put.key.clone(), revision));
                 txn.success.push(RequestOp { request: Some(Request::RequestPut(put.clone())) });
             }
             let earlier = in_doubt.get(&put.key).filter(|_| outcome == PutOutcome::Unchanged);

@@ -177,7 +177,15 @@ fn start_with(
     let stop = services.stop.subscribe();
     let (peer, local, listener_kind) = (None, None, ListenerKind::Everything);
     let account = services.open_account();
-    let info = ConnectionInfo { peer, local, is_tls, common_name: None, listener_kind, account };
+    let info = ConnectionInfo {
+        peer,
+        local,
+        is_tls,
+        common_name: None,
+        listener_kind,
+        account,
+        counted: None,
+    };
     let next_move = Box::pin(std::future::pending());
     let connection_start = ConnectionStart { first_bytes: Bytes::new(), info, next_move };
     let serving = serve(Arc::clone(services), ours, connection_start, stop);

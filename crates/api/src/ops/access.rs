@@ -216,6 +216,7 @@ mod tests {
             common_name: None,
             listener_kind: ListenerKind::Everything,
             account: None,
+            counted: None,
         });
         let own_names = vec!["*".to_owned(), "Tool.example".to_owned()];
         let access = Access { refuses_other_sites: true, own_names, ..Access::default() };

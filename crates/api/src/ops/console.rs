@@ -75,7 +75,7 @@ fn dialer<H: Host>(host: &Arc<H>, info: ConnectionInfo) -> LocalDialer {
         let Some(host) = host.upgrade() else { return };
         let (account, stop) = (host.open_account(), host.stop().subscribe());
         let listener_kind = ListenerKind::Everything;
-        let info = ConnectionInfo { listener_kind, account, ..info.clone() };
+        let info = ConnectionInfo { listener_kind, account, counted: None, ..info.clone() };
         runtime.spawn(async move {
             if let Ok(socket) = tokio::net::UnixStream::from_std(socket) {
                 http_connection::serve(host, pintle_net::Stream::Unix(socket), info, stop).await;

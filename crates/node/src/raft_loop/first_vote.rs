@@ -71,8 +71,8 @@ impl RaftLoop {
                 "local-member-id" = %MemberId(own_id),
                 "candidate-member-id" = %MemberId(candidate),
                 remedy = "start the other members, or bring back this member's data directory. If \
-                          most members have lost their data, run `pintle recover` on one that has \
-                          it: see docs/operate/recover.md",
+                          the members that still have their data are no majority, run `pintle \
+                          recover`: see docs/operate/recover.md",
                 "this member has run before and has lost its data, so it does not vote"
             );
         }

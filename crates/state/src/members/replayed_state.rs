@@ -186,9 +186,10 @@ impl ReplayedState {
                 if member.peer_urls.is_empty() {
                     member.peer_urls.clone_from(&known.peer_urls);
                 }
+                // Client URLs would say that the member has run. After a restore by etcd 3.4, the
+                // db file has those of the former cluster.
                 if member.client_urls.is_empty() {
                     member.name.clone_from(&known.name);
-                    member.client_urls.clone_from(&known.client_urls);
                 }
             });
         }
@@ -412,6 +413,16 @@ mod tests {
         assert_eq!(replay(&log, Some(2)), replay(&log[..3], Some(2)));
         // A limit that was lowered since then loses no member and no promotion.
         replay(&log, Some(0));
+    }
+
+    #[test]
+    fn client_urls_that_only_the_db_file_has_are_dropped() {
+        let client_urls = vec!["http://old:2379".to_owned()];
+        let stored = Membership::new([Member { client_urls, ..member(1, false) }], [], None);
+        let unstarted = Member { client_urls: Vec::new(), ..member(1, false) };
+        let membership = Membership::new([unstarted], [], None);
+        let recorded = ReplayedState::without_snapshot(membership.clone(), None, 7, 1);
+        assert_eq!(recorded.merged_with(&stored), membership);
     }
 
     #[test]

@@ -68,7 +68,10 @@ fn an_explicit_limit_of_watches_replaces_that_of_the_memory() {
 }
 
 fn send_request(address: SocketAddr, path: &str) -> TcpStream {
-    let mut connection = TcpStream::connect(address).unwrap();
+    send_request_on(TcpStream::connect(address).unwrap(), path)
+}
+
+fn send_request_on(mut connection: TcpStream, path: &str) -> TcpStream {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
     connection.write_all(request.as_bytes()).unwrap();
     connection.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -104,4 +107,29 @@ fn connections_wait_before_the_memory_limit_and_the_metrics_port_answers() {
     assert_answered(&send_request(metrics, "/livez"));
     drop(connections);
     assert_answered(&waiting);
+}
+
+#[test]
+#[ignore = "needs root and mount namespaces"]
+fn connections_that_make_their_first_calls_later_count_from_the_start() {
+    pintle_net::raise_descriptor_limit().unwrap();
+    let dir = TempDir::new("floods");
+    let member = start_in_small_container(&dir, &[]);
+    let connect = |_| TcpStream::connect(member.address()).unwrap();
+    let silent: Vec<_> = (0..3000).map(connect).collect();
+    let waits = || member.log().contains("memory is near its limit").then_some(());
+    assert!(wait_until(TIMEOUT, waits).is_some());
+    let called: Vec<_> = silent.into_iter().map(|it| send_request_on(it, "/version")).collect();
+    called[..500].iter().for_each(assert_answered);
+    assert!(used_kib(&member) <= LIMIT_KIB);
+}
+
+#[test]
+fn a_connection_is_closed_after_a_request_whose_head_has_enlarged_its_buffer() {
+    let dir = TempDir::new("floods");
+    let member = Member::start(&pintle_e2e::Server::pintle(), dir.path(), &[]).unwrap();
+    let path = format!("/version?{}", "x".repeat(50_000));
+    let mut response = String::new();
+    send_request(member.address(), &path).read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }

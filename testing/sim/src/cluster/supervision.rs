@@ -68,19 +68,22 @@ impl Cluster {
         };
         let asked = self.by_id.get(&id).copied();
         let asked = asked.filter(|to| self.is_linked(host, *to) && self.hosts[*to].is_running());
-        if question == Question::Members(id) {
-            let Some(asked) = asked.and_then(|to| self.hosts[to].member.as_ref()) else { return };
-            let members = asked.views().members.list().iter().map(Into::into).collect();
-            let member = self.hosts[host].member.as_mut().expect("the member runs");
-            return member.note_members(id, members);
-        }
         let member = self.hosts[host].member.as_ref().expect("the member runs");
-        if question == Question::Report(id) {
-            asked.into_iter().for_each(|asked| self.update_connections(asked));
-            let report = asked.and_then(|to| self.hosts[to].member.as_ref()).map(Stepped::report);
-            member.note_report(id, report);
-        } else if asked.is_some_and(|asked| self.follows_leader(asked)) {
-            member.note_read(id);
+        let other = asked.and_then(|to| self.hosts[to].member.as_ref());
+        match (question, other) {
+            (Question::Report(_), _) => {
+                asked.into_iter().for_each(|asked| self.update_connections(asked));
+                member.note_report(id, other.map(Stepped::report));
+            }
+            (Question::Read(_), _) if asked.is_some_and(|asked| self.follows_leader(asked)) => {
+                member.note_read(id);
+            }
+            (Question::Members(_), Some(other)) => {
+                let members = other.views().members.list().iter().map(Into::into).collect();
+                let member = self.hosts[host].member.as_mut().expect("the member runs");
+                member.note_members(id, members);
+            }
+            _ => {}
         }
     }
 

@@ -31,6 +31,7 @@ const TURN_BYTES: usize = 64 << 10;
 
 impl<IO, H: Host> ConnectionLoop<IO, H> {
     pub(super) fn begin(&mut self, key: StreamKey, end: bool) {
+        self.info.note_call();
         match call::classify(&*self.host, self.info.listener_kind, self.http2.head()) {
             RequestKind::Http => {
                 let head_only = self.http2.head().method == "HEAD";

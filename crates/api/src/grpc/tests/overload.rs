@@ -47,6 +47,7 @@ impl Server {
         let services = Arc::clone(&self.member.services);
         let (ours, theirs) = duplex(100_000);
         let info = ConnectionInfo {
+            counted: None,
             peer: Some(SocketAddr::from(([127, 0, 0, host], 1))),
             local: None,
             is_tls: false,
