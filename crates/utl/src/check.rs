@@ -113,18 +113,15 @@ impl MemberDirs {
         replace_or(&format!("save what is intact: `pintle salvage {data_dir} NEW_DIR`"))
     }
 
-    /// Returns how to replace a member whose log is damaged.
-    fn recover(&self) -> String {
-        replace_or(&format!(
-            "save what the log still has, and start it with NEW_DIR: `pintle recover {} --data-dir \
-             NEW_DIR`. If that fails, use `pintle snapshot restore --skip-hash-check` on a copy of {}",
-            self.data_dir.display(),
-            self.db.display()
-        ))
-    }
-
-    /// Returns how to replace a member that has lost its log.
+    /// Returns how to replace a member that has lost a part of its log.
     fn restore_db(&self) -> String {
+        if crate::recover::refuse_lagging_db(&*self.opener.disk, &self.db).is_err() {
+            return replace_or(&format!(
+                "keep the writes that its log still has, and start it with NEW_DIR: `pintle recover \
+                 {} --data-dir NEW_DIR`",
+                self.data_dir.display()
+            ));
+        }
         replace_or(&format!(
             "restore the keys, without the latest changes, and start it with NEW_DIR: `pintle \
              snapshot restore {} --skip-hash-check --data-dir NEW_DIR`",

@@ -93,7 +93,6 @@ mod tests {
     #[test]
     fn the_directory_of_the_profile_is_found_from_a_test_program() {
         let test = std::env::current_exe().unwrap();
-        let target = profile_dir(&test).parent().unwrap();
-        assert!(target.join("CACHEDIR.TAG").exists(), "{}", target.display());
+        assert!(test.starts_with(profile_dir(&test).join("build")), "{}", test.display());
     }
 }

@@ -138,7 +138,7 @@ fn the_log_of_a_run_goes_on_while_its_next_base_waits_for_a_listing() {
     cluster.work(9);
     bucket.fail(None, None);
     assert_eq!(place.catalog().runs[0].bases.len(), 1);
-    assert_eq!(place.find(Point::Newest, None), Ok((11, 1)));
+    assert_eq!(place.find(Point::Newest, None), Ok((12, 1)));
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn explain(dirs: &MemberDirs, fatal: &Fatal) -> Finding {
         Fatal::Wal(_) | Fatal::Metadata(_) | Fatal::Entry { .. } | Fatal::SeveralConfChanges(_) => {
             (
                 format!("the log cannot be read, so the member does not start: {fatal}"),
-                dirs.recover(),
+                dirs.restore_db(),
             )
         }
         Fatal::Db(_) | Fatal::Storage(_) => {
@@ -117,7 +117,7 @@ fn explain(dirs: &MemberDirs, fatal: &Fatal) -> Finding {
                 .to_owned(),
         ),
         Fatal::Io { .. } => (format!("cannot {fatal}"), "check this path and its disk".to_owned()),
-        _ => (fatal.to_string(), dirs.recover()),
+        _ => (fatal.to_string(), dirs.restore_db()),
     };
     Finding::error(text, remedy)
 }

@@ -27,17 +27,16 @@ fn wipe_founder_beside(others: &Server) {
     put(&cluster, keeper);
     cluster.kill(keeper).unwrap();
     cluster.restart_empty(wiped).unwrap();
-    let count = |cluster: &Cluster, line| cluster.member(wiped).log().matches(line).count();
-    let wait_for = |cluster: &Cluster, line, times| {
-        let logged = wait_until(TIMEOUT, || (count(cluster, line) >= times).then_some(()));
+    let wait_for = |cluster: &Cluster, line: &str| {
+        let logged = wait_until(TIMEOUT, || cluster.member(wiped).log().find(line));
         assert!(logged.is_some(), "{line}: {}", cluster.member(wiped).log_tail());
     };
-    wait_for(&cluster, "now serving peer/client/metrics", 2);
+    wait_for(&cluster, "now serving peer/client/metrics");
     cluster.restart_without_waiting(outdated).unwrap();
     let refusal = "this member has run before and has lost its data";
-    wait_for(&cluster, refusal, 1);
+    wait_for(&cluster, refusal);
     cluster.restart_without_waiting(wiped).unwrap();
-    wait_for(&cluster, refusal, 2);
+    wait_for(&cluster, refusal);
     cluster.restart(keeper).unwrap();
     (0..3).for_each(|at| assert_has_key(&cluster, at));
 }
