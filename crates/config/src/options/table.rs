@@ -660,7 +660,8 @@ pub const OPTIONS: &[OptionRow] = &[
         "max-watches",
         UINT,
         "0",
-        "Maximum number of watches on this member; an explicit 0 is no limit. If it is not set, the memory is the limit.",
+        "Maximum number of watches on this member; an explicit 0 is no limit.\n\
+         If it is not set, the memory is the limit.",
     ),
     extension(
         "max-watches-per-client",

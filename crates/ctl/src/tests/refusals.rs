@@ -69,7 +69,7 @@ fn grant_refuses_a_prefix_that_is_not_what_it_seems() {
     for (line, remedy) in [
         ("grant shop /shop", r#"write "/shop/""#),
         ("grant shop /shop --read-only", "grant-permission shop read --prefix /shop`"),
-        ("grant app 'app:$x'", "--prefix 'app:$x'`"),
+        ("grant app app:$x", "--prefix 'app:$x'`"),
         ("grant blog /blog/*", r#"write "/blog/""#),
         ("grant blog /blog*/", "ends with a slash"),
         ("grant all ''", "grant-permission all readwrite --from-key ''`"),

@@ -104,7 +104,11 @@ fn one_of_three_members_does_not_become_leader() {
 fn members_from_before_a_restore_are_removed() {
     let directory = unpack_fixture(CLUSTERS, &["restored-by-3.4"]);
     let mut cluster = start_members(&directory.join("restored-by-3.4"), &["a"], 1);
-    assert_eq!(voter_names(&mut cluster), [["a"]]);
+    let members = cluster.member(0).views().members.list();
+    let [Member { name, client_urls, is_learner: false, .. }] = &members[..] else {
+        panic!("{members:?}")
+    };
+    assert_eq!((name.as_str(), client_urls.len()), ("a", 0), "it has not run since the restore");
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
 }
 

@@ -9,6 +9,9 @@ use std::thread::JoinHandle;
 use pintle_proto::Message as _;
 use pintle_proto::raftpb;
 
+/// The response that closes the connection instead.
+pub(crate) const CLOSE: &str = "close";
+
 /// A request that the fake member has received.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordedRequest {
@@ -57,7 +60,7 @@ impl FakeMember {
     }
 
     /// Sets the complete response to requests that start with `request`. Without one, requests for
-    /// streams are accepted. An empty one closes the connection.
+    /// streams are accepted. [`CLOSE`] closes the connection.
     pub(crate) fn set_response(&self, request: &str, response: &str) {
         self.state().responses.insert(request.to_owned(), response.to_owned());
     }
@@ -150,7 +153,7 @@ fn serve(stream: &TcpStream, shared: &Mutex<State>) {
             response.max_by_key(|(prefix, _)| prefix.len()).map(|(_, response)| response.clone());
         let response = response.unwrap_or_else(|| default_response(&request));
         let mut writer = stream;
-        if response.is_empty() || writer.write_all(response.as_bytes()).is_err() {
+        if response == CLOSE || writer.write_all(response.as_bytes()).is_err() {
             return;
         }
         if response == STREAM_RESPONSE {

@@ -9,7 +9,7 @@ use pintle_proto::raftpb::{Entry, Message, MessageType};
 use pintle_testkit::TempDir;
 use tokio::time::Instant;
 
-use crate::fake_member::FakeMember;
+use crate::fake_member::{CLOSE, FakeMember};
 use crate::http_api::peer_headers;
 use crate::member::{
     Member, SHORT_TIMEOUT, Settings, TEST_TIMEOUT, TOKEN, bind_free_port, runtime, wait_until,
@@ -389,7 +389,7 @@ fn a_proposal_is_not_posted_again_after_its_connection_has_broken() {
     for round in 0..10 {
         leader.reset_response("POST /raft");
         (0..4).for_each(|number| forward(format!("answered {round} {number}")));
-        leader.set_response("POST /raft", "");
+        leader.set_response("POST /raft", CLOSE);
         forward(format!("unanswered {round}"));
     }
     forward("last".to_owned());

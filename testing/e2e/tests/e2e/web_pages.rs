@@ -74,7 +74,8 @@ fn each_source_of_options_can_allow_other_sites() {
             ("listen-peer-urls", &peer),
         ];
         let mut command = Command::new(Server::pintle().path);
-        command.env_clear().current_dir(dir.path()).env("ETCD_CORS", variable);
+        command.env_clear().current_dir(dir.path());
+        command.envs(flag.is_empty().then_some(("ETCD_CORS", variable)));
         if line.is_empty() {
             command.args(urls.map(|(name, url)| format!("--{name}={url}")));
             command.args(flag.split_whitespace());

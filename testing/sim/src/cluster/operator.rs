@@ -57,15 +57,17 @@ impl Cluster {
                 (false, true) => AlarmAction::Deactivate,
                 _ => continue,
             };
-            let (action, alarm) = (action as i32, AlarmType::Corrupt as i32);
-            let alarm = Some(AlarmRequest { action, member_id, alarm });
-            let request = InternalRaftRequest { alarm, ..InternalRaftRequest::default() };
-            let Some(leader) = self.leader() else { break };
-            let Some(member) = &mut self.hosts[leader].member else { break };
-            self.committed_state.record_proposal(member.propose(request.clone()), request)?;
-            self.step(leader)?;
+            self.propose_alarm(member_id, action)?;
         }
         Ok(())
+    }
+
+    /// Has the leader, if there is one, raise or disarm the `CORRUPT` alarm of a member.
+    pub(super) fn propose_alarm(&mut self, member_id: u64, action: AlarmAction) -> CheckResult {
+        let (action, alarm) = (action as i32, AlarmType::Corrupt as i32);
+        let alarm = Some(AlarmRequest { action, member_id, alarm });
+        let request = InternalRaftRequest { alarm, ..InternalRaftRequest::default() };
+        self.leader().map_or(Ok(()), |leader| self.propose_at(leader, request))
     }
 
     /// Asks for the removal of a member that the others can do without, also while it heals.

@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use pintle_node::MemberId;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use super::backups::Backups;
 use super::cases::Case;
+use super::event_queue::Event;
 use super::{Cluster, ClusterPlan, Healing, Scenario, founders};
 use crate::violation::{CheckResult, Checker, Violation, ensure};
 
@@ -18,6 +20,8 @@ pub enum Script {
     RemovalDuringStart,
     /// An idle sole member begins a base of hundreds of parts just before the backups are checked.
     LateLargeBase,
+    /// A wiped member gets its member list just between two alarms that name another one.
+    HealingBetweenAlarms,
     /// A founder without `--auto-rejoin` loses its disk, and only members without the last write
     /// run beside it.
     WipedFounder,
@@ -32,6 +36,7 @@ pub fn run_script(seed: u64, script: Script) -> Result<(), Violation> {
     let done = match script {
         Script::RemovalDuringStart => remove_voter_during_start(seed),
         Script::LateLargeBase => upload_late_large_base(seed),
+        Script::HealingBetweenAlarms => heal_between_alarms(seed),
         Script::WipedFounder => founders::wipe_founder(seed, true),
         Script::WipedUnknownFounder => founders::wipe_founder(seed, false),
         Script::LateFounder => founders::start_late_founder(seed),
@@ -39,12 +44,13 @@ pub fn run_script(seed: u64, script: Script) -> Result<(), Violation> {
     done.map_err(|(checker, what)| Violation { seed, action: 0, checker, what })
 }
 
-fn start_cluster(seed: u64, members: usize) -> CheckResult<Cluster> {
+fn start_cluster(seed: u64, members: usize, auto_rejoin: bool) -> CheckResult<Cluster> {
     let plan = ClusterPlan {
         time: Duration::ZERO,
         members: Some(members),
         scenario: Scenario::NoFaults,
         healing: Healing::MinorityLoss,
+        auto_rejoin,
         ..ClusterPlan::default()
     };
     let mut cluster = Cluster::new(seed, plan)?;
@@ -58,7 +64,7 @@ fn start_cluster(seed: u64, members: usize) -> CheckResult<Cluster> {
 }
 
 fn remove_voter_during_start(seed: u64) -> CheckResult {
-    let mut cluster = start_cluster(seed, 3)?;
+    let mut cluster = start_cluster(seed, 3, false)?;
     let host = cluster.leader().expect("a cluster without faults has a leader");
     let id = MemberId(cluster.hosts[host].id);
     let runs_after_removal = |cluster: &Cluster| {
@@ -85,9 +91,37 @@ fn remove_voter_during_start(seed: u64) -> CheckResult {
     })
 }
 
+fn heal_between_alarms(seed: u64) -> CheckResult {
+    let mut cluster = start_cluster(seed, 5, true)?;
+    let suspect = cluster.hosts[0].id;
+    let set_alarm = |cluster: &mut Cluster, action| {
+        cluster.wait_until("there is a leader", |it| it.leader().is_some())?;
+        cluster.propose_alarm(suspect, action)?;
+        cluster.wait_until("the alarm is committed", |it| {
+            it.committed_state.corrupt_ids().contains(&suspect) == (action == AlarmAction::Activate)
+        })
+    };
+    set_alarm(&mut cluster, AlarmAction::Activate)?;
+    cluster.wipe(4)?;
+    let end = cluster.now() + Duration::from_secs(60);
+    while cluster.report.cases.of(Case::HealingBetweenAlarms) == 0 {
+        let event = cluster.events.next(end).expect("the wiped member acts in time");
+        // Only the wiped member makes calls.
+        match event {
+            Event::Call { .. } => set_alarm(&mut cluster, AlarmAction::Deactivate)?,
+            Event::Continue { reply: Some(_), .. } => {
+                set_alarm(&mut cluster, AlarmAction::Activate)?
+            }
+            _ => {}
+        }
+        cluster.handle_event(event)?;
+    }
+    Ok(())
+}
+
 fn upload_late_large_base(seed: u64) -> CheckResult {
     const KEYS: i64 = 100;
-    let mut cluster = start_cluster(seed, 1)?;
+    let mut cluster = start_cluster(seed, 1, false)?;
     for key in 0..KEYS {
         // Random values cannot be compressed, so each fills three of the smallest objects.
         let value = (0..6000).map(|_| cluster.random.next_u64() as u8).collect();

@@ -82,7 +82,7 @@ fn a_paused_uploader_gets_time_to_notice_a_lost_object() {
 
 #[test]
 fn a_member_may_join_between_two_alarms() {
-    reach_cluster_case(79_802_983, Case::HealingBetweenAlarms, ClusterPlan::mixed);
+    run_all(0..4, |seed| run_script(seed, Script::HealingBetweenAlarms));
 }
 
 /// A wiped member is killed while it records its loss, and later loses power.
