@@ -251,6 +251,8 @@ fn start_task<H: Host>(
                     secured = handshake => secured,
                 };
                 if let Some(AcceptedStream { stream, is_tls, common_name }) = secured {
+                    // A WebSocket outlives `info`.
+                    let counted = Arc::new(counted);
                     let info = ConnectionInfo {
                         peer,
                         local,
@@ -258,7 +260,7 @@ fn start_task<H: Host>(
                         common_name,
                         listener_kind: config.kind,
                         account: host.open_account(),
-                        counted: Some(Arc::new(counted)),
+                        counted: Some(Arc::clone(&counted)),
                     };
                     http_connection::serve(host, stream, info, stop).await;
                 }

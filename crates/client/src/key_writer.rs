@@ -97,10 +97,16 @@ impl KeyWriter {
         let mut parts = vec![batch];
         let mut retries = 0;
         let mut in_doubt = HashMap::new();
+        // A put that may replace any version compares too, so that it can be repeated after a lost
+        // reply. But a busy key would fail that comparison forever.
+        let mut skips_comparisons = false;
         while let Some(part) = parts.pop() {
-            match (self.try_write(part, &mut in_doubt).await, part) {
+            match (self.try_write(part, skips_comparisons, &mut in_doubt).await, part) {
                 (Ok(Some(found)), _) => outcomes.extend(found),
-                (Ok(None), _) => parts.push(part),
+                (Ok(None), _) => {
+                    skips_comparisons = batch.iter().all(|put| put.replaces.is_none());
+                    parts.push(part);
+                }
                 (Err(Error::Status { code: Code::NotFound, .. }), [only])
                     if only.put.lease != 0 =>
                 {
@@ -115,7 +121,11 @@ impl KeyWriter {
                     parts.extend([second, first]);
                 }
                 // The next attempt reads the keys again, so it finds what this one has written.
-                (Err(error), _) if error.needs_new_connection() && retries < MAX_RETRIES => {
+                (Err(error), _)
+                    if error.needs_new_connection()
+                        && retries < MAX_RETRIES
+                        && !skips_comparisons =>
+                {
                     retries += 1;
                     parts.push(part);
                 }
@@ -130,6 +140,7 @@ impl KeyWriter {
     async fn try_write(
         &self,
         puts: &[ConditionalPut],
+        skips_comparisons: bool,
         in_doubt: &mut HashMap<Bytes, PutOutcome>,
     ) -> Result<Option<Vec<PutOutcome>>, Error> {
         let (mut outcomes, mut txn) = (Vec::new(), TxnRequest::default());
@@ -145,8 +156,9 @@ impl KeyWriter {
                 None => PutOutcome::Created,
             };
             if matches!(outcome, PutOutcome::Created | PutOutcome::Overwritten) {
-                // Also if any version may be replaced: a repeated put must not take effect twice.
-                txn.compare.push(has_revision(put.key.clone(), revision));
+                if !skips_comparisons {
+                    txn.compare.push(has_revision(put.key.clone(), revision));
+                }
                 txn.success.push(RequestOp { request: Some(Request::RequestPut(put.clone())) });
             }
             let earlier = in_doubt.get(&put.key).filter(|_| outcome == PutOutcome::Unchanged);

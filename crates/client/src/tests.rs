@@ -10,14 +10,15 @@ use pintle_proto::Code;
 use pintle_proto::Message;
 use pintle_proto::etcdserverpb::{
     AuthenticateResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
-    WatchResponse,
+    ResponseOp, TxnRequest, TxnResponse, WatchResponse, request_op, response_op,
 };
 use pintle_proto::mvccpb::{Event, KeyValue};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use crate::{
-    Channel, ChannelOptions, ClusterClient, Error, Metadata, Options, RetryPolicy, User, Watcher,
+    Channel, ChannelOptions, ClusterClient, ConditionalPut, Error, KeyWriter, Metadata, Options,
+    PutOutcome, RetryPolicy, User, Watcher,
 };
 
 const AUTH_NOT_ENABLED: &str = Error::AUTH_NOT_ENABLED;
@@ -151,6 +152,29 @@ async fn puts_and_gets_keys() {
     let put = client.write(&PutRequest::default()).await.expect("the server responds");
     assert_eq!(put.header.map(|header| header.revision), Some(7));
     drop(client);
+    server.abort();
+}
+
+#[tokio::test]
+async fn a_put_that_overwrites_compares_at_first_and_does_not_wait_for_a_busy_key() {
+    let (listener, address) = bind().await;
+    let comparisons = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let seen = Arc::clone(&comparisons);
+    let server = serve(listener, move |_, _, request| {
+        let txn = TxnRequest::decode(request).expect("the request is valid");
+        if matches!(txn.success[0].request, Some(request_op::Request::RequestPut(_))) {
+            seen.lock().unwrap().push(txn.compare.len());
+        }
+        let response = Some(response_op::Response::ResponseRange(range_response("busy")));
+        let (succeeded, responses) = (txn.compare.is_empty(), vec![ResponseOp { response }]);
+        ok_response(&TxnResponse { succeeded, responses, ..TxnResponse::default() })
+    });
+    let client = ClusterClient::pick_first(options(&[format!("http://{address}")]))
+        .expect("the endpoints are valid");
+    let put = ConditionalPut { put: PutRequest::default(), replaces: None };
+    let outcomes = KeyWriter::new(client, false).write(&[put]).await;
+    assert_eq!(outcomes, Ok(vec![PutOutcome::Overwritten]));
+    assert_eq!(*comparisons.lock().unwrap(), [1, 0]);
     server.abort();
 }
 

@@ -24,6 +24,9 @@ pub(crate) use reader::{ReadOptions, read};
 use serde::{Deserialize, Serialize};
 
 const VERSION: u64 = 1;
+const OTHER_ENCODING: &str = "the fields \"header\" or \"flags\" show another encoding. Leave out \
+    --encoding for the original output of `get` or Consul. If you have decoded it, remove these \
+    fields";
 const UNKNOWN_ENCODING: &str = "the list does not show how it is encoded. Add --encoding=text if keys \
     and values are plain text, --encoding=consul if only the values are base64, or \
     --encoding=base64 if both are";
@@ -49,9 +52,12 @@ impl Encoding {
         }
     }
 
-    /// Returns the encoding that the user has given, or else the one that the file shows. It is
-    /// never guessed from the values: words such as `true` and `8080` are valid base64.
+    /// Returns the encoding that the file shows, or that the user has given. It is never guessed
+    /// from the values: words such as `true` and `8080` are valid base64.
     fn choose(of_file: Option<Self>, given: Option<Self>) -> Result<Self, String> {
+        if of_file.zip(given).is_some_and(|(of_file, given)| of_file != given) {
+            return Err(OTHER_ENCODING.to_owned());
+        }
         given.or(of_file).ok_or_else(|| UNKNOWN_ENCODING.to_owned())
     }
 

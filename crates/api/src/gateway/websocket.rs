@@ -126,10 +126,12 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
 async fn session<H: GatewayHost>(host: Arc<H>, mut request: Request, on_upgrade: OnUpgrade) {
     let Ok(io) = on_upgrade.await else { return };
     let limit = host.message_bytes() * 4;
-    // Without a write buffer, each message is sent immediately.
+    // Without a write buffer, each message is sent immediately. The usual read buffer would make an
+    // idle WebSocket five times as large as another connection.
     let config = WebSocketConfig::default()
         .max_message_size(Some(limit))
         .max_frame_size(Some(limit))
+        .read_buffer_size(4096)
         .write_buffer_size(0);
     let io = TokioIo::new(io);
     let mut socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;

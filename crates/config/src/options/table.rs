@@ -660,8 +660,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "max-watches",
         UINT,
         "0",
-        "Maximum number of watches on this member; an explicit 0 is no limit.\n\
-         If it is not set, the memory is the limit.",
+        "Maximum number of watches. If unset, memory is the limit; a given 0 is no limit.",
     ),
     extension(
         "max-watches-per-client",

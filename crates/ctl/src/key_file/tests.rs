@@ -97,14 +97,13 @@ fn a_list_that_does_not_show_its_encoding_needs_the_flag() {
 }
 
 #[test]
-fn the_flag_overrules_what_an_edited_file_shows_but_not_an_export() {
+fn the_flag_must_not_contradict_the_file() {
     for file in [
-        r#"{"key":"YQ==","value":"true"}"#,
         r#"[{"key":"YQ==","flags":0,"value":"true"}]"#,
         r#"{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","value":"true"}]}"#,
     ] {
         let read = keys_as(Some(Encoding::Text), file.as_bytes());
-        assert_eq!(read.unwrap(), [("YQ==".into(), "true".into(), 0)], "{file}");
+        assert!(read.unwrap_err().contains("If you have decoded it, remove"), "{file}");
     }
     let export = r#"{"pintle_export":1,"prefix":""} {"key":"YQ==","value":"Yg=="} {"end":true}"#;
     assert_eq!(keys(export).unwrap(), [("YQ==".into(), "Yg==".into(), 0)]);

@@ -20,10 +20,10 @@ use crate::Error;
 pub(crate) fn refuse_lagging_db(disk: &dyn Disk, db: &Path) -> Result<(), Error> {
     // The file can be a link into a member's directory, and that directory can contain links.
     let paths = [db.canonicalize(), std::path::absolute(db)];
-    let member = paths.iter().flatten().find_map(|db| MemberDir::of_db(db));
+    let mut members = paths.iter().flatten().filter_map(|db| MemberDir::of_db(db));
     // The checksums cannot tell which program wrote the file last: a power failure outdates them.
     let is_of_pintle = |member: &MemberDir| disk.exists(&member.own_dir()).unwrap_or(false);
-    let Some(member) = member.filter(is_of_pintle) else { return Ok(()) };
+    let Some(member) = members.find(is_of_pintle) else { return Ok(()) };
     if lacks_writes(disk, &member) != Some(true) {
         return Ok(());
     }

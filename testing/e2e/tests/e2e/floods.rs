@@ -87,6 +87,23 @@ fn assert_answered(mut connection: &TcpStream) {
 #[test]
 #[ignore = "needs root and mount namespaces"]
 fn connections_wait_before_the_memory_limit_and_the_metrics_port_answers() {
+    flood_with_connections(|address| send_request(address, "/version"));
+}
+
+#[test]
+#[ignore = "needs root and mount namespaces"]
+fn websockets_count_as_connections() {
+    let opening = b"GET /v3/lease/keepalive HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n\
+        Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n\x81\x88\0\0\0\0{\"ID\":1}";
+    flood_with_connections(|address| {
+        let mut connection = TcpStream::connect(address).unwrap();
+        connection.write_all(opening).unwrap();
+        connection
+    });
+}
+
+fn flood_with_connections(open: impl Fn(SocketAddr) -> TcpStream) {
     pintle_net::raise_descriptor_limit().unwrap();
     let dir = TempDir::new("floods");
     let metrics = SocketAddr::from(([127, 0, 0, 1], free_port()));
@@ -96,7 +113,7 @@ fn connections_wait_before_the_memory_limit_and_the_metrics_port_answers() {
     let waits = || member.log().contains("memory is near its limit");
     while !waits() {
         assert!(used_kib(&member) <= LIMIT_KIB, "with {} connections", connections.len());
-        connections.extend((0..50).map(|_| send_request(address, "/version")));
+        connections.extend((0..50).map(|_| open(address)));
         let last = connections.last().unwrap();
         last.set_nonblocking(true).unwrap();
         let is_decided = || last.peek(&mut [0]).is_ok() || waits();

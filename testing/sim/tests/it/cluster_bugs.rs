@@ -254,7 +254,7 @@ fn detects_founders_that_ignore_the_calls_of_their_cluster() {
 
 #[test]
 fn detects_an_outdated_machine_that_harms_healthy_members() {
-    breaks_rule(ClusterBug::RepeatedIds, Some(Ending::Restore), 4, "stopped a restored member");
+    breaks_rule(ClusterBug::RepeatedIds, Some(Ending::Restore), 11, "stopped a restored member");
     breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 5, "a copy goes on");
 }
 

@@ -263,7 +263,7 @@ fn a_crashed_leader_is_replaced_quickly() {
 fn learners_serve_clients_and_refuse_them_while_they_are_cut_off() {
     let plan = |seed| ClusterPlan { has_serving_learners: true, ..ClusterPlan::mixed(seed) };
     reach_cluster_case(0, Case::LearnerAnswer, plan);
-    reach_cluster_case(4, Case::LearnerRefusal, plan);
+    reach_cluster_case(5, Case::LearnerRefusal, plan);
 }
 
 /// A learner can acknowledge a write while the voter still applies it on another thread.

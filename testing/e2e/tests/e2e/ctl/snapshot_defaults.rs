@@ -167,6 +167,10 @@ fn no_name_restores_a_db_file_that_lacks_writes_of_the_log_beside_it() {
     expect_refusal();
     member.kill().unwrap();
     expect_refusal();
+    let (snap, elsewhere) = (member.data_dir().join("member/snap"), dir.join("snap"));
+    std::fs::rename(&snap, &elsewhere).unwrap();
+    std::os::unix::fs::symlink(elsewhere, snap).unwrap();
+    expect_refusal();
 
     std::fs::copy(&db, dir.join("copy.db")).unwrap();
     assert!(restore(dir, "utl snapshot restore copy.db --skip-hash-check").0 < 5);
