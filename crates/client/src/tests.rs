@@ -1,5 +1,6 @@
 //! Tests against servers with predefined responses.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
