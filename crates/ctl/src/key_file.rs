@@ -27,8 +27,8 @@ const VERSION: u64 = 1;
 const OTHER_ENCODING: &str = "the fields \"header\" or \"flags\" show another encoding. Leave out \
     --encoding for the original output of `get` or Consul. If you have decoded it, remove these \
     fields";
-const UNKNOWN_ENCODING: &str = "the list does not show how it is encoded. Add --encoding=text if keys \
-    and values are plain text, --encoding=consul if only the values are base64, or \
+const UNKNOWN_ENCODING: &str = "the list does not show how it is encoded. Add --encoding=text if \
+    keys and values are plain text, --encoding=consul if only the values are base64, or \
     --encoding=base64 if both are";
 
 /// The meaning of the fields `key` and `value` in a file: `--encoding`.

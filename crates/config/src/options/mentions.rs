@@ -70,7 +70,7 @@ pub(crate) fn of_flags(flags: &Settings) -> impl Iterator<Item = Mention> {
     })
 }
 
-/// Returns the flags that have become the value of another one, as in `--name $UNSET --audit-log=x`.
+/// Returns the flags that became the value of another one, as in `--name $UNSET --audit-log=x`.
 pub(crate) fn of_swallowed_flags(flags: &Settings) -> Vec<Mention> {
     let mention = |row: &OptionRow| {
         let text = flags.value(row.name).to_string();

@@ -11,8 +11,8 @@ use pintle_proto::etcdserverpb::PutRequest;
 use crate::timing::TIMEOUT;
 
 /// The beginning of a command whose program reads a memory limit of 64 MiB. Nothing enforces it.
-pub(crate) const SMALL_CONTAINER: &str = "unshare --mount sh -c 'mount -t tmpfs none /sys/fs/cgroup \
-    && echo 67108864 >/sys/fs/cgroup/memory.max && exec \"$@\"' sh";
+pub(crate) const SMALL_CONTAINER: &str = "unshare --mount sh -c 'mount -t tmpfs none \
+    /sys/fs/cgroup && echo 67108864 >/sys/fs/cgroup/memory.max && exec \"$@\"' sh";
 
 /// Returns a script that runs a program on the large host, through a command that sets limits.
 pub(crate) fn on_large_host(dir: &Path, limits: &str, program: &Path) -> Server {

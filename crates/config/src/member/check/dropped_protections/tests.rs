@@ -90,7 +90,7 @@ fn an_ignored_key_that_asks_for_a_protection_is_refused() {
     for (file, expected) in [
         (format!("{CLIENT}  ca-file: a"), "line 6: client-transport-security.ca-file asks"),
         (format!("{PEER}  ca-file: a"), "peer-transport-security: {trusted-ca-file: FILE}"),
-        (format!("{PEER}  trusted-ca-file: a\n  alowed-cn: [a]"), "{allowed-cn: [NAME]}"),
+        (format!("{PEER}  trusted-ca-file: a\n  allowed-cns: [a]"), "{allowed-cn: [NAME]}"),
         (format!("{CLIENT}  trusted-ca-file: a\n  crl-file: a"), "{CRLFile: FILE}"),
         (format!("{CLIENT}  allowed-cn: [a]"), "line 6: client-transport-security.allowed-cn asks"),
         (format!("{CLIENT}client-cert-auth: yes"), "in this place"),
