@@ -76,6 +76,9 @@ pub struct Config {
     /// Whether the heartbeats that confirm a read go only to voters. etcd-io/raft also sends them
     /// to learners, whose answers do not count.
     pub reads_ask_only_voters: bool,
+    /// Whether a follower offers to confirm the leader for its own reads. Among three voters, the
+    /// two are a quorum, which saves a round of heartbeats.
+    pub follower_confirms_reads: bool,
     /// Records events for the TLA+ specification until [`crate::RawNode::take_trace`] returns them.
     /// There is no limit: the driver must take them regularly.
     pub trace: bool,
@@ -107,6 +110,7 @@ impl Config {
             request_overlap: false,
             driver_has_old_entries: false,
             reads_ask_only_voters: false,
+            follower_confirms_reads: false,
             trace: false,
         }
     }

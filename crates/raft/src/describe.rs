@@ -193,7 +193,7 @@ impl<P: AsRef<[u8]>> fmt::Display for Message<P> {
                 let list: Vec<_> = list.iter().map(Proposed).collect();
                 entries(f, &list)
             }
-            Body::ReadIndex { context } | Body::ReadIndexResp { context, .. } => {
+            Body::ReadIndex { context, .. } | Body::ReadIndexResp { context, .. } => {
                 write!(f, " Entries:[0/0 EntryNormal {}]", Quoted(context.as_ref()))
             }
             Body::Snapshot { snapshot } if snapshot.meta.id.index > LogIndex::ZERO => {

@@ -116,6 +116,8 @@ pub enum DropReason {
     NoLeader,
     /// Another member is the leader and forwarding is disabled.
     ForwardingDisabled,
+    /// The proposal is bound to a term that this node does not lead.
+    OtherTerm,
     /// A leader transfer is in progress.
     Transferring,
     /// The size of uncommitted proposals has reached its limit.
@@ -131,6 +133,7 @@ impl fmt::Display for DropReason {
         f.write_str(match self {
             Self::NoLeader => "no leader",
             Self::ForwardingDisabled => "not the leader and forwarding is disabled",
+            Self::OtherTerm => "not the leader of the proposal's term",
             Self::Transferring => "leader transfer in progress",
             Self::UncommittedLimit => "too many uncommitted bytes",
             Self::Removed => "removed from the configuration",

@@ -118,13 +118,15 @@ impl<P: Payload + PartialEq> HistoryCheck<P> {
     ) -> Verdict {
         let is_sender = |it: &AnotherHistory| (it.leader, it.term) == (message.from, message.term);
         let suspicion = self.suspicion.filter(is_sender);
-        if let (Some(suspicion), Body::ReadIndexResp { index, context }) =
+        if let (Some(suspicion), Body::ReadIndexResp { index, context, heartbeat_commit: None }) =
             (suspicion, &message.body)
             && self.context.as_ref() == Some(context)
         {
             return self.on_answer(suspicion, *index);
         }
-        if !message.body.is_from_leader() {
+        let is_like_heartbeat =
+            matches!(message.body, Body::ReadIndexResp { heartbeat_commit: Some(_), .. });
+        if !message.body.is_from_leader() && !is_like_heartbeat {
             return Verdict::Accept;
         }
         // Heartbeats too: without responses the leader steps down, unless a quorum shares its log.
@@ -169,8 +171,9 @@ impl<P: Payload + PartialEq> HistoryCheck<P> {
     ) -> Option<Message<P>> {
         let status = node.status();
         let suspicion = self.suspicion.filter(|it| it.committed.index <= status.applied)?;
-        let body =
-            Body::ReadIndex { context: self.context.get_or_insert_with(new_context).clone() };
+        let context = self.context.get_or_insert_with(new_context).clone();
+        // The quorum must consist of other members.
+        let body = Body::ReadIndex { context, sender_confirms: false };
         Some(Message { from: status.id, to: suspicion.leader, term: Term::ZERO, body })
     }
 

@@ -133,6 +133,8 @@
 //! | applied entries count as committed after a restart | an applied index beyond the stored commit index panics | a state machine may be saved when a commit index is not | `applied_entries_count_as_committed_after_a_restart` |
 //! | entries of an append must be consecutive, with terms that do not decrease | trusted | peers cannot break the log | `rejects_malformed_appends` |
 //! | proposals and commit indexes since the last `Ready` go in one append, and have one response | each is sent on its own | fewer messages | `proposals_share_their_messages` |
+//! | a proposal with a term is dropped by all but the leader of that term | the same, but a later term deposes the receiver, and a follower of that term panics | its sender repeats it in a later term | `a_fenced_proposal_is_appended_only_by_the_leader_of_its_term` |
+//! | with [`Config::follower_confirms_reads`], a follower and its leader are the quorum for its reads, if two are enough | a round of heartbeats | one round trip instead of two | `a_follower_confirms_the_leader_for_its_own_read` |
 //! | messages of term zero are ignored like those of any earlier term | treated as local calls, in any term | messages from outside are never local | `messages_of_term_zero_are_ignored` |
 //!
 //! # Files, in reading order

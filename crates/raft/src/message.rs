@@ -13,8 +13,9 @@ pub struct Message<P> {
     /// The sender. In a forwarded `TransferLeader` it is the transfer target.
     pub from: NodeId,
     pub to: NodeId,
-    /// The sender's term. Zero in `Propose` and `ReadIndex`, which have no term. In a `PreVote`,
-    /// and in a `PreVoteResp` that grants it, the term that the candidate would start.
+    /// The sender's term. Zero in `ReadIndex`. In a `Propose`, the only term in which its entries
+    /// may be appended, or zero for any. In a `PreVote`, and in a `PreVoteResp` that grants it, the
+    /// term that the candidate would start.
     pub term: Term,
     pub body: Body<P>,
 }
@@ -76,13 +77,18 @@ pub enum Body<P> {
     TransferLeader,
     /// Tells the transfer target to campaign at once.
     TimeoutNow,
-    /// A read forwarded to the leader.
+    /// A read forwarded to the leader. With `sender_confirms`, the sender offers to confirm the
+    /// leader itself when the response arrives.
     ReadIndex {
         context: P,
+        sender_confirms: bool,
     },
+    /// `heartbeat_commit` is set if the leader has taken that offer. The response then counts only
+    /// if the receiver would confirm a heartbeat with this commit index.
     ReadIndexResp {
         index: LogIndex,
         context: P,
+        heartbeat_commit: Option<LogIndex>,
     },
 }
 
@@ -123,7 +129,7 @@ impl<P> Body<P> {
         matches!(self, Self::Append { .. } | Self::Heartbeat { .. } | Self::Snapshot { .. })
     }
 
-    /// Returns whether the message has no term.
+    /// Returns whether the term of the message says nothing about the term of its sender.
     pub(crate) const fn has_no_term(&self) -> bool {
         matches!(self, Self::Propose { .. } | Self::ReadIndex { .. })
     }

@@ -18,7 +18,7 @@ use crate::conf_change::ConfState;
 use crate::conf_changer;
 use crate::config::{Config, limit};
 use crate::entry::Payload;
-use crate::error::{CampaignError, Fatal, StartError, StepError};
+use crate::error::{CampaignError, DropReason, Fatal, StartError, StepError};
 use crate::log::RaftLog;
 use crate::message::{Body, Message};
 use crate::read_only::{ReadOnly, ReadRequest, ReadState};
@@ -283,6 +283,11 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         {
             // This holds in any term: committed entries stay committed.
             self.log.commit_to(id.index)?;
+        }
+        let is_fenced = matches!(message.body, Body::Propose { .. }) && message.term != Term::ZERO;
+        if is_fenced && (self.role, self.term) != (StateRole::Leader, message.term) {
+            // It must not be forwarded either: its sender repeats it in a later term.
+            return Err(StepError::Dropped(DropReason::OtherTerm));
         }
         if !message.body.has_no_term() {
             if message.term > self.term {

@@ -115,6 +115,21 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
         self.propose_bodies([EntryBody::Normal(payload)])
     }
 
+    /// Like [`RawNode::propose`], but the entry is appended in the current term or never. Terms do
+    /// not fall along a log. So if a committed entry of a later term comes first, the proposal can
+    /// be repeated, and is still executed once.
+    ///
+    /// The driver must know that the leader checks the term of a proposal, as etcd-io/raft does.
+    pub fn propose_fenced(&mut self, payload: P) -> Result<(), StepError> {
+        if self.raft.role == StateRole::Leader {
+            return self.propose(payload);
+        }
+        self.raft.check_halted()?;
+        let (id, term) = (self.raft.id, self.raft.term);
+        let body = Body::Propose { entries: alloc::vec![EntryBody::Normal(payload)] };
+        self.raft.forward_proposal(Message { from: id, to: id, term, body })
+    }
+
     /// Proposes several entries at once. Either all or none are accepted, and they are sent
     /// together.
     pub fn propose_all(&mut self, payloads: Vec<P>) -> Result<(), StepError> {
@@ -151,11 +166,14 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
         match (self.raft.role, self.raft.leader) {
             (StateRole::Leader, _) => {
                 self.raft.check_halted()?;
-                let result = self.raft.read_index(ReadRequest { from: id, context });
+                let request = ReadRequest { from: id, context, sender_confirms: false };
+                let result = self.raft.read_index(request);
                 self.record_failure(result)
             }
             (_, Some(_)) => {
-                let body = Body::ReadIndex { context };
+                let sender_confirms =
+                    self.raft.config.follower_confirms_reads && self.raft.fatal.is_none();
+                let body = Body::ReadIndex { context, sender_confirms };
                 self.raft.step(Message { from: id, to: id, term: Default::default(), body })
             }
             (_, None) => Err(StepError::Dropped(DropReason::NoLeader)),

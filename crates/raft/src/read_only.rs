@@ -30,6 +30,8 @@ pub struct ReadState<P> {
 pub(crate) struct ReadRequest<P> {
     pub(crate) from: NodeId,
     pub(crate) context: P,
+    /// See [`Body::ReadIndex`](crate::Body::ReadIndex).
+    pub(crate) sender_confirms: bool,
 }
 
 /// The pending reads of one leadership.
@@ -100,10 +102,14 @@ mod tests {
         JointConfig { incoming: [1, 2, 3].map(id).into_iter().collect(), ..JointConfig::default() }
     }
 
+    fn request(context: &str) -> ReadRequest<&str> {
+        ReadRequest { from: id(1), context, sender_confirms: false }
+    }
+
     fn with_reads(contexts: &[&'static str]) -> ReadOnly<&'static str> {
         let mut reads = ReadOnly::new();
         for context in contexts.iter().copied() {
-            reads.add(LogIndex(reads.len() as u64), ReadRequest { from: id(1), context });
+            reads.add(LogIndex(reads.len() as u64), request(context));
             reads.ack(id(1), reads.heartbeat_context().expect("a read is pending"));
         }
         reads
@@ -133,7 +139,7 @@ mod tests {
         let mut reads = with_reads(&["same"]);
         reads.ack(id(2), 1);
         assert_eq!(confirmed(&mut reads), [(0, "same")]);
-        reads.add(LogIndex(9), ReadRequest { from: id(1), context: "same" });
+        reads.add(LogIndex(9), request("same"));
         reads.ack(id(1), 2);
         reads.ack(id(3), 1);
         reads.ack(id(2), 1);

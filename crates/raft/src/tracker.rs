@@ -140,6 +140,11 @@ impl Tracker {
         !self.config.is_joint() && self.config.voters.incoming.as_slice() == [id]
     }
 
+    /// Returns whether these members are a quorum.
+    pub(crate) fn is_quorum(&self, ids: &[NodeId]) -> bool {
+        self.config.voters.vote_result(&|id: NodeId| Some(ids.contains(&id))) == VoteResult::Won
+    }
+
     /// Returns the largest index that a quorum has acknowledged.
     pub(crate) fn committed(&self) -> LogIndex {
         self.config.voters.committed_index(&|id: NodeId| self.peers.get(id).map(Progress::matched))

@@ -4,7 +4,7 @@ use super::Raft;
 use super::election::Campaign;
 use crate::config::limit;
 use crate::entry::{Entry, EntryBody, Payload};
-use crate::error::{DropReason, StepError};
+use crate::error::{DropReason, Fatal, StepError};
 use crate::message::{Body, Message};
 use crate::read_only::{ReadOnlyOption, ReadState};
 use crate::storage::Storage;
@@ -31,14 +31,8 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             }
             Body::Heartbeat { commit, context } => self.handle_heartbeat(from, commit, context),
             Body::Snapshot { snapshot } => self.handle_snapshot(from, *snapshot),
-            Body::Propose { .. } if self.config.disable_proposal_forwarding => {
-                let reason = match self.leader {
-                    Some(_) => DropReason::ForwardingDisabled,
-                    None => DropReason::NoLeader,
-                };
-                Err(StepError::Dropped(reason))
-            }
-            Body::Propose { .. } | Body::ReadIndex { .. } => match self.leader {
+            Body::Propose { .. } => self.forward_proposal(message),
+            Body::ReadIndex { .. } => match self.leader {
                 Some(_) => self.forward(message),
                 None => Err(StepError::Dropped(DropReason::NoLeader)),
             },
@@ -51,11 +45,24 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
                 let _ = self.start_campaign(Campaign::Transfer);
                 Ok(())
             }
-            Body::ReadIndexResp { index, context } => {
-                self.read_states.push(ReadState { index, context });
+            Body::ReadIndexResp { index, context, heartbeat_commit } => {
+                let is_confirmed = match heartbeat_commit {
+                    Some(commit) => self.confirms_leader(commit)?,
+                    None => true,
+                };
+                self.read_states.extend(is_confirmed.then_some(ReadState { index, context }));
                 Ok(())
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Forwards a proposal of this or of another member to the leader.
+    pub(crate) fn forward_proposal(&mut self, message: Message<P>) -> Result<(), StepError> {
+        match (self.leader, self.config.disable_proposal_forwarding) {
+            (None, _) => Err(StepError::Dropped(DropReason::NoLeader)),
+            (Some(_), true) => Err(StepError::Dropped(DropReason::ForwardingDisabled)),
+            (Some(_), false) => self.forward(message),
         }
     }
 
@@ -67,9 +74,9 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             return Ok(());
         }
         if let Body::Propose { entries } = &mut message.body
-            && let Some(Message { from, to, body: Body::Propose { entries: queued }, .. }) =
+            && let Some(Message { from, to, term, body: Body::Propose { entries: queued } }) =
                 self.messages.last_mut()
-            && (*from, *to) == (message.from, leader)
+            && (*from, *to, *term) == (message.from, leader, message.term)
             && fits_into_one_message(queued, entries, limit(self.config.max_size_per_msg))
         {
             queued.append(entries);
@@ -137,15 +144,18 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         commit: LogIndex,
         context: Option<u64>,
     ) -> Result<(), StepError> {
-        if let Err(fatal) = self.log.commit_to(commit) {
-            // Respond, so that the leader considers this node alive and can repair it. But confirm
-            // no reads: this node may have lost votes that it gave to another leader.
-            self.send(from, Body::HeartbeatResp { context: None });
-            return Err(fatal.into());
-        }
-        let context = context.filter(|_| self.fatal.is_none());
+        let confirms = self.confirms_leader(commit);
+        // Respond in any case, so that the leader considers this node alive and can repair it.
+        let context = context.filter(|_| confirms == Ok(true));
         self.send(from, Body::HeartbeatResp { context });
-        Ok(())
+        confirms.map(drop).map_err(StepError::from)
+    }
+
+    /// Takes the commit index of a heartbeat, and returns whether this node confirms its leader for
+    /// reads. One that has lost entries does not: it may have lost a vote for another leader too.
+    fn confirms_leader(&mut self, commit: LogIndex) -> Result<bool, Fatal> {
+        self.log.commit_to(commit)?;
+        Ok(self.fatal.is_none())
     }
 
     /// Forgets the leader and keeps everything else. This node may then grant pre-votes and

@@ -17,7 +17,9 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         let from = message.from;
         match message.body {
             Body::Propose { entries } => self.propose(entries),
-            Body::ReadIndex { context } => self.read_index(ReadRequest { from, context }),
+            Body::ReadIndex { context, sender_confirms } => {
+                self.read_index(ReadRequest { from, context, sender_confirms })
+            }
             Body::AppendResp { index, reject: None } => self.handle_append_accepted(from, index),
             Body::AppendResp { index, reject: Some(hint) } => {
                 self.handle_append_rejected(from, index, hint)
@@ -296,10 +298,19 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         // A transfer ends the lease: its target may be elected at any moment (openraft #1747).
         let leased =
             self.config.read_only == ReadOnlyOption::LeaseBased && !self.read_lease_revoked;
-        // The request of a follower does not confirm this leader: a member that has lost its log
-        // also sends requests, and may have forgotten its vote for another leader.
         if leased || self.tracker.is_sole_voter(self.id) {
             self.respond_to_read(committed, request);
+            return;
+        }
+        // The request alone does not confirm this leader: its sender may have lost its log, and a
+        // vote for another leader with it. So the response also does the work of a heartbeat.
+        if request.sender_confirms
+            && self.tracker.is_quorum(&[self.id, request.from])
+            && let Some(sender) = self.tracker.peers.get(request.from)
+        {
+            let heartbeat_commit = Some(sender.matched().min(committed));
+            let ReadRequest { from, context, .. } = request;
+            self.send(from, Body::ReadIndexResp { index: committed, context, heartbeat_commit });
             return;
         }
         self.read_only.add(committed, request);
@@ -317,11 +328,11 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     }
 
     fn respond_to_read(&mut self, index: LogIndex, request: ReadRequest<P>) {
-        let ReadRequest { from, context } = request;
+        let ReadRequest { from, context, .. } = request;
         if from == self.id {
             self.read_states.push(ReadState { index, context });
         } else {
-            self.send(from, Body::ReadIndexResp { index, context });
+            self.send(from, Body::ReadIndexResp { index, context, heartbeat_commit: None });
         }
     }
 

@@ -104,9 +104,13 @@ fn body() -> impl Strategy<Value = Body<Payload>> {
         2 => proptest::option::of(number()).prop_map(|context| Body::HeartbeatResp { context }),
         1 => Just(Body::TransferLeader),
         1 => Just(Body::TimeoutNow),
-        1 => context().prop_map(|context| Body::ReadIndex { context }),
-        1 => (number(), context())
-            .prop_map(|(index, context)| Body::ReadIndexResp { index: LogIndex(index), context }),
+        1 => (context(), any::<bool>())
+            .prop_map(|(context, sender_confirms)| Body::ReadIndex { context, sender_confirms }),
+        1 => (number(), context(), proptest::option::of(number().prop_map(LogIndex))).prop_map(
+            |(index, context, heartbeat_commit)| {
+                Body::ReadIndexResp { index: LogIndex(index), context, heartbeat_commit }
+            }
+        ),
     ]
 }
 

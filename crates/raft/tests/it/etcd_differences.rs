@@ -438,6 +438,31 @@ fn raft_25_a_member_that_lost_its_log_takes_no_part_in_elections() {
     assert!(cluster.get(3).node.campaign().is_err(), "until it restarts");
 }
 
+#[test]
+fn a_fenced_proposal_is_appended_only_by_the_leader_of_its_term() {
+    let mut cluster = Cluster::new(3, basic_config);
+    cluster.elect(1);
+    cluster.get(3).node.propose_fenced("in time".into()).unwrap();
+    cluster.deliver();
+    cluster.get(3).node.propose_fenced("late".into()).unwrap();
+    cluster.get(3).node.propose("unfenced".into()).unwrap();
+    cluster.get(3).node.propose_fenced("late too".into()).unwrap();
+    let late = cluster.collect();
+    assert_eq!(late.iter().map(|it| it.term.0).collect::<Vec<_>>(), [1, 0, 1]);
+
+    // The first receiver is a follower now, and then leads a later term.
+    for leader in [2, 1] {
+        cluster.elect(leader);
+        for message in late.clone() {
+            let is_fenced = message.term != Term::ZERO;
+            let dropped = StepError::Dropped(pintle_raft::DropReason::OtherTerm);
+            assert_eq!(cluster.get(1).node.step(message).err(), is_fenced.then_some(dropped));
+        }
+        cluster.deliver();
+    }
+    assert_eq!(cluster.get(3).payloads(), [&b"in time"[..], b"unfenced", b"unfenced"]);
+}
+
 /// The leader repairs the member with entries, or with a snapshot if they are compacted.
 #[test]
 fn raft_104_the_leader_repairs_a_member_that_lost_its_log() {

@@ -43,7 +43,8 @@ fn snapshot(term: u64, index: u64) -> Body<Payload> {
 const HEARTBEAT: Body<Payload> = Body::Heartbeat { commit: LogIndex::ZERO, context: None };
 
 fn answer(from: u64, term: u64, index: u64, context: &str) -> Message<Payload> {
-    message(from, 1, term, Body::ReadIndexResp { index: LogIndex(index), context: context.into() })
+    let (index, context) = (LogIndex(index), context.into());
+    message(from, 1, term, Body::ReadIndexResp { index, context, heartbeat_commit: None })
 }
 
 /// Returns a check that has ignored this message of member 2, and asked it with the context "q".
@@ -51,7 +52,8 @@ fn after_question(member: &Member, term: u64, body: Body<Payload>) -> HistoryChe
     let mut check = HistoryCheck::default();
     assert_eq!(check.inspect(&member.node, &message(2, 1, term, body)), Verdict::Ignore);
     let question = check.question(&member.node, || "q".into());
-    assert_eq!(question, Some(message(1, 2, 0, Body::ReadIndex { context: "q".into() })));
+    let body = Body::ReadIndex { context: "q".into(), sender_confirms: false };
+    assert_eq!(question, Some(message(1, 2, 0, body)));
     check
 }
 
@@ -80,6 +82,17 @@ fn a_contradiction_stops_the_member_when_the_leader_is_confirmed() {
         let verdict = check.inspect(&member.node, &answer(2, term, 4, "q"));
         let Verdict::Stop(found) = verdict else { panic!("{body:?}: {verdict:?}") };
         assert_eq!((found.contradiction, found.committed), (expected, id((4, 5))), "{body:?}");
+    }
+}
+
+#[test]
+fn a_suspected_leader_is_not_confirmed_for_a_read_either() {
+    let member = member();
+    let mut check = after_question(&member, 6, append((2, 5), &[], 9));
+    for context in ["q", "a read"] {
+        let (index, context) = (LogIndex(4), context.into());
+        let body = Body::ReadIndexResp { index, context, heartbeat_commit: Some(index) };
+        assert_eq!(check.inspect(&member.node, &message(2, 1, 6, body)), Verdict::Ignore);
     }
 }
 

@@ -1,8 +1,10 @@
 //! Linearizable reads (thesis 6.4).
 
 use crate::cluster::{Cluster, basic_config, etcd_config, log_with_terms, message};
-use crate::harness::{Member, id};
-use pintle_raft::{Body, Config, DropReason, LogIndex, ReadOnlyOption, StateRole, StepError};
+use crate::harness::{Member, id, storage, voters};
+use pintle_raft::{
+    Body, Config, DropReason, EntryId, LogIndex, ReadOnlyOption, StateRole, StepError,
+};
 
 fn answers(member: &mut Member) -> Vec<(u64, String)> {
     member.stabilize();
@@ -54,6 +56,84 @@ fn a_follower_gets_a_read_index_from_the_leader() {
     cluster.deliver();
     assert_eq!(answers(cluster.get(3)), [(2, "r".into())]);
     assert_eq!(answers(cluster.get(1)), []);
+}
+
+fn confirming_config(n: u64) -> Config {
+    Config { follower_confirms_reads: true, ..basic_config(n) }
+}
+
+/// Returns the number of one-way trips after which a member has the answer to a read.
+fn trips_of_read(cluster: &mut Cluster, n: u64) -> Option<u32> {
+    read(cluster, n, "r");
+    (1..10).find(|_| {
+        let messages = cluster.collect();
+        cluster.send(messages);
+        !answers(cluster.get(n)).is_empty()
+    })
+}
+
+#[test]
+fn a_follower_confirms_the_leader_for_its_own_read() {
+    let mut with_learner = voters(&[1, 2, 3]);
+    with_learner.learners = [id(4)].into_iter().collect();
+    for (size, conf, n, trips) in [
+        (2, voters(&[1, 2]), 2, 2),
+        (3, voters(&[1, 2, 3]), 3, 2),
+        (4, voters(&[1, 2, 3, 4]), 4, 4),
+        (4, with_learner, 4, 4),
+    ] {
+        let mut cluster = Cluster::with_conf(size, conf.clone(), confirming_config);
+        cluster.elect(1);
+        assert_eq!(trips_of_read(&mut cluster, n), Some(trips), "{conf:?}");
+    }
+}
+
+/// Returns a cluster in which 1 still leads, although 2 and 3 have committed "new" in a later term.
+fn with_deposed_leader() -> Cluster {
+    let mut cluster = Cluster::new(3, confirming_config);
+    cluster.elect(1);
+    cluster.propose(1, "old");
+    cluster.isolate(1);
+    cluster.elect(2);
+    cluster.propose(2, "new");
+    cluster
+}
+
+#[test]
+fn a_follower_in_a_later_term_takes_no_read_index_from_a_deposed_leader() {
+    let mut cluster = with_deposed_leader();
+    let (index, context) = (LogIndex(2), b"r".to_vec());
+    let late = Body::ReadIndexResp { index, context, heartbeat_commit: Some(index) };
+    cluster.get(3).node.step(message(1, 3, 1, late)).unwrap();
+    assert_eq!(answers(cluster.get(3)), []);
+}
+
+/// Member 3 has forgotten its vote for 2. Together with 1, it would read the data without "new".
+#[test]
+fn a_follower_that_has_lost_its_log_does_not_confirm_a_deposed_leader() {
+    let mut cluster = with_deposed_leader();
+    *cluster.get(3) = Member::new(confirming_config(3), storage(voters(&[1, 2, 3])));
+    cluster.heal();
+    cluster.isolate(2);
+    // Unlike a heartbeat, an append names the leader without showing the loss.
+    let append = Body::Append { prev: EntryId::new(1, 2), entries: vec![], commit: LogIndex(2) };
+    cluster.get(3).node.step(message(1, 3, 1, append)).unwrap();
+    cluster.get(3).stabilize();
+    cluster.get(3).outbox.clear();
+    assert_eq!((cluster.leader_of(3), cluster.get(3).node.fatal().is_some()), (Some(1), false));
+    assert_eq!(trips_of_read(&mut cluster, 3), None);
+    assert!(cluster.get(3).node.fatal().is_some(), "the response shows the loss");
+
+    // From now on, it needs a quorum of the others, even if the leader's commit index fits its log.
+    assert_eq!(trips_of_read(&mut cluster, 3), None);
+    let (index, context) = (LogIndex(2), b"r".to_vec());
+    let late = Body::ReadIndexResp { index, context, heartbeat_commit: Some(LogIndex::ZERO) };
+    cluster.get(3).node.step(message(1, 3, 1, late)).unwrap();
+    assert_eq!(answers(cluster.get(3)), []);
+    cluster.heal();
+    cluster.tick(3);
+    assert_eq!(cluster.leader_of(3), Some(2));
+    assert_eq!(trips_of_read(&mut cluster, 3), Some(4));
 }
 
 /// Thesis 6.4, step 1 (etcd #7331, #12680): reads wait until the leader has committed an entry in
@@ -126,7 +206,7 @@ fn etcd_12680_reads_beyond_the_limit_are_dropped() {
     let vote = Body::VoteResp { reject: false, committed: None };
     member.node.step(message(2, 1, 1, vote)).unwrap();
     member.node.read_index(b"1".to_vec()).unwrap();
-    let forwarded = Body::ReadIndex { context: b"2".to_vec() };
+    let forwarded = Body::ReadIndex { context: b"2".to_vec(), sender_confirms: false };
     member.node.step(message(2, 1, 0, forwarded.clone())).unwrap();
     assert_eq!(member.node.step(message(2, 1, 0, forwarded)), dropped);
 }
