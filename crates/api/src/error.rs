@@ -156,7 +156,7 @@ impl From<pintle_node::Error> for Status {
             pintle_node::Error::Stopped => STOPPED,
             pintle_node::Error::Timeout => TIMEOUT,
             pintle_node::Error::NeverProposed => DEADLINE_EXCEEDED,
-            pintle_node::Error::LeaderLost => LEADER_LOST,
+            pintle_node::Error::LeaderLost | pintle_node::Error::NotExecuted => LEADER_LOST,
             pintle_node::Error::NotPrimary => NOT_PRIMARY,
             pintle_node::Error::NotLeader => NOT_LEADER,
             pintle_node::Error::BadTransferee => BAD_TRANSFEREE,

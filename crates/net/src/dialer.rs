@@ -7,8 +7,9 @@
 //! The guarantee: a server that one of its addresses reaches is reached, also if the others are
 //! silent. `cargo xtask tidy` refuses other code that connects a socket.
 //!
-//! Files in reading order: `race`, `proxy`, `no_proxy`, `proxies`, `tunnel`.
+//! Files in reading order: `race`, `handshake`, `proxy`, `no_proxy`, `proxies`, `tunnel`.
 
+mod handshake;
 mod no_proxy;
 mod proxies;
 mod proxy;
@@ -25,6 +26,7 @@ use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Request};
 use tokio::net::UnixStream;
 
+pub use handshake::machine_answers;
 pub use proxies::Proxies;
 pub use proxy::loggable_proxy_url;
 use proxy::{Protocol, Proxy};

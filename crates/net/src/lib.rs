@@ -47,7 +47,7 @@ pub use connection_limit::{
     descriptor_limit, raise_descriptor_limit,
 };
 pub use default_host::default_host;
-pub use dialer::{Dialer, Proxies, connect_tcp, loggable_proxy_url};
+pub use dialer::{Dialer, Proxies, connect_tcp, loggable_proxy_url, machine_answers};
 pub use dns::{DnsError, DnsLookup, SrvRecord, SrvResolver, SystemDns};
 pub use initial_cluster::InitialCluster;
 pub use listener::{

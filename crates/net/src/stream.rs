@@ -48,6 +48,15 @@ impl Stream {
         }
     }
 
+    /// Returns the address of the other side of a TCP connection, which may be a proxy.
+    pub fn remote_address(&self) -> Option<SocketAddr> {
+        match self {
+            Stream::Tcp(stream) => stream.peer_addr().ok(),
+            Stream::Unix(_) => None,
+            Stream::Tls(stream, _) => stream.get_ref().0.remote_address(),
+        }
+    }
+
     /// Makes writes to a TCP connection wait while the kernel has this many bytes that it cannot
     /// send yet. Bytes that are on their way do not count, so distance costs no throughput.
     pub fn limit_unsent_bytes(&self, bytes: u32) {

@@ -525,6 +525,7 @@ impl Bootstrapper<'_> {
             request_overlap: self.options.protections.history_check,
             driver_has_old_entries: self.options.raft.catch_up_log_bytes != Some(0),
             reads_ask_only_voters: true,
+            follower_confirms_reads: true,
             max_inflight_bytes: inflight_bytes.max(defaults.max_size_per_msg),
             seed: id.get() ^ self.environment.clock.unix().as_nanos() as u64,
             ..defaults

@@ -22,6 +22,9 @@ pub enum Error {
     /// The leader was lost before the request was committed. It may still be applied.
     #[error("request timed out, possibly due to previous leader failure")]
     LeaderLost,
+    /// The leader was lost with the request, which is certainly never applied, and can be repeated.
+    #[error("the request was lost with the previous leader")]
+    NotExecuted,
     /// This member is not the leader, or not yet ready to manage leases.
     #[error("not a primary lessor")]
     NotPrimary,

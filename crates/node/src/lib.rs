@@ -28,9 +28,10 @@
 //! | `raft_loop`, `bootstrap` | the raft loop, and its creation from a data directory |
 //! | `driver` | runs the raft loop for requests, and passes work to other threads |
 //! | `status`, `reads`, `leases`, `auth` | one topic each, with its handle, such as [`Leases`] |
-//! | `membership`, `maintenance`, `v2`, `peer_events` | further topics with their handles |
+//! | `membership`, `maintenance`, `peer_events` | further topics with their handles |
 //! | `monitor` | tasks that watch the disk, and get the answers for the supervisor |
 //! | `older_etcd` | keeps requests out of the log that an older etcd would apply differently |
+//! | `writes`, `v2` | the writes of clients, and the handle for the v2 API |
 //! | `node` | [`Node`], which takes proposals and gives out the handles |
 //! | `running`, `stepped` | a member with threads, and one without them for simulations |
 
@@ -62,6 +63,7 @@ mod supervisor;
 mod transport;
 mod v2;
 mod wire;
+mod writes;
 
 pub use auth::Auth;
 pub use backups::{Backups, PendingImage};
@@ -94,8 +96,8 @@ pub use supervisor::{
 };
 pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
 pub use transport::{
-    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerResponse, PeerTransport,
-    PeerVersion,
+    LeaseTimeToLive, OutgoingStream, Peer, PeerError, PeerHash, PeerHealth, PeerResponse,
+    PeerTransport, PeerVersion,
 };
 pub use v2::V2;
 pub use v2::member_stats::MemberStats;

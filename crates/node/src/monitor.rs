@@ -61,6 +61,11 @@ async fn answer(driver: Arc<Driver>, question: Question) {
             let _ =
                 driver.with_raft_loop(move |it| it.note_members_of_candidate(id, &members)).await;
         }
+        Question::Machine { member, wait } => {
+            let Some(transport) = context.peers.get() else { return };
+            let has_answered = transport.probe_machine(member, wait).await.is_ok();
+            let _ = driver.with_raft_loop(move |it| it.note_machine_probe(has_answered)).await;
+        }
     }
 }
 

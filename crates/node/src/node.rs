@@ -74,12 +74,12 @@ impl Node {
 
     /// Replicates a request and returns its result once it is applied. The header may name the
     /// user. Refuses a request that would stop a member of etcd, or that it would apply
-    /// differently.
+    /// differently. A change of the leader delays the request, and does not fail it.
     pub fn propose(
         &self,
         request: impl Into<Arc<InternalRaftRequest>>,
     ) -> impl Future<Output = Result<(Reply, i64), Error>> {
-        crate::older_etcd::propose(&self.driver, request.into())
+        crate::writes::propose(&self.driver, request.into())
     }
 
     /// Returns when everything acknowledged before the call is visible to reads.

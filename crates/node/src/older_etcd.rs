@@ -19,6 +19,7 @@
 //! an unrelated change. They still differ if that change revokes the request's own permission.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use pintle_proto::etcdserverpb::request_op::Request as Op;
 use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RequestOp, TxnRequest};
@@ -28,11 +29,17 @@ use crate::driver::Driver;
 use crate::wire::version_compat::{self, ANY_AUTH_REVISION};
 use crate::{Error, Versions};
 
-/// Proposes a request in a form that has the same effect in each etcd that may apply it.
+/// Proposes a request in a form that has the same effect in each etcd that may apply it. This is
+/// one attempt, see [`Driver::propose_repeatable`].
 pub(crate) async fn propose(
     driver: &Driver,
-    request: Arc<InternalRaftRequest>,
+    request: &mut Arc<InternalRaftRequest>,
+    begun: Duration,
 ) -> Result<(Reply, i64), Error> {
+    if request.v2.is_some() {
+        driver.context.v2_members.check_write()?;
+        return driver.propose_repeatable(request, begun).await;
+    }
     let is_held = driver.context.limits.max_cluster_version.is_some();
     if request.txn.as_ref().is_some_and(version_compat::puts_a_deleted_key) {
         if is_held {
@@ -43,14 +50,15 @@ pub(crate) async fn propose(
         }
     }
     if is_held || version_compat::skips_checks(driver.views().members.cluster_version()) {
-        return Box::pin(propose_checked(driver, Arc::unwrap_or_clone(request))).await;
+        return Box::pin(propose_checked(driver, InternalRaftRequest::clone(request), begun)).await;
     }
-    driver.propose(request).await
+    driver.propose_repeatable(request, begun).await
 }
 
 async fn propose_checked(
     driver: &Driver,
     mut request: InternalRaftRequest,
+    begun: Duration,
 ) -> Result<(Reply, i64), Error> {
     let ignores_revision = may_ignore_auth_revision(&driver.views(), &request);
     if ignores_revision || !is_known_to_pass(&driver.views(), &request) {
@@ -70,7 +78,7 @@ async fn propose_checked(
         }
         None => Default::default(),
     };
-    let (mut reply, revision) = driver.propose(request).await?;
+    let (mut reply, revision) = driver.propose_repeatable(&mut Arc::new(request), begun).await?;
     if let Reply::Txn(txn) = &mut reply {
         let positions = if txn.succeeded { in_success } else { in_failure };
         unnest_replies(&mut txn.responses, &positions);

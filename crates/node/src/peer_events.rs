@@ -78,6 +78,11 @@ impl<'a> PeerEvents<'a> {
         self.report(id, PeerEvent::Connected);
     }
 
+    /// Reports that another member has requested a stream, for which writes may wait.
+    pub fn report_stream_request(self) {
+        self.context.wake();
+    }
+
     /// Stops this member, as the others say that it was removed from the cluster.
     pub fn report_removed(self) {
         self.context.fail(crate::Fatal::Removed);

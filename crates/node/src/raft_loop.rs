@@ -3,11 +3,12 @@
 //! It has no thread and no clock. Each step gets the input and the time from its caller: the raft
 //! thread, the thread of a request, or a simulation.
 //!
-//! Files in reading order: this one, `queue`, `batch`, `propose`, `proposals`, `log`, `log_writer`,
-//! `apply`, `apply_ahead`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`,
-//! `failover`, `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`,
-//! `install_snapshot`, `lost_log`, `lost_position`, `first_vote`, `history`, `history_marker`,
-//! `held_forwarded`, `publications`, `unneeded_entries`, `v2`, `serving_learner`, `stalled_log`.
+//! Files in reading order: this one, `queue`, `batch`, `propose`, `proposals`, `fence`, `log`,
+//! `log_writer`, `apply`, `apply_ahead`, `db_commits`, `backlog`, `read_index`, `catch_up`,
+//! `messages`, `outbox`, `failover`, `election`, `silent_leader`, `supervision`, `leases`,
+//! `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`, `lost_position`, `first_vote`,
+//! `history`, `history_marker`, `held_forwarded`, `publications`, `unneeded_entries`, `v2`,
+//! `serving_learner`, `stalled_log`.
 
 mod apply;
 mod apply_ahead;
@@ -17,6 +18,7 @@ mod catch_up;
 mod db_commits;
 mod election;
 mod failover;
+mod fence;
 mod first_vote;
 mod full_disk;
 mod heartbeats;
@@ -38,6 +40,7 @@ mod publications;
 pub(crate) mod queue;
 mod read_index;
 mod serving_learner;
+mod silent_leader;
 mod stalled_log;
 mod supervision;
 mod unneeded_entries;
@@ -87,6 +90,7 @@ pub use propose::no_op_request;
 pub(crate) use propose::no_space_alarm_request;
 use read_index::PendingReads;
 use serving_learner::AgeCheck;
+use silent_leader::MachineProbes;
 use unneeded_entries::UnneededEntries;
 
 /// Ticks in which a starting member receives a message of the leader, if there is one.
@@ -204,6 +208,9 @@ pub(crate) struct RaftLoop {
     /// Whether steps write and sync the log, instead of leaving that to a thread.
     sync_inline: bool,
     election: Election,
+    machine_probes: MachineProbes,
+    /// The term of the last leader that this member has known.
+    last_led_term: u64,
     /// Whether this step has lost the leader, or as the leader its quorum, by an election timeout.
     has_leader_timed_out: bool,
     heartbeats: HeartbeatTimes,
@@ -271,6 +278,8 @@ impl RaftLoop {
             unneeded_entries: UnneededEntries::default(),
             sync_inline: true,
             election: Election::new(now),
+            machine_probes: MachineProbes::default(),
+            last_led_term: 0,
             has_leader_timed_out: false,
             heartbeats: HeartbeatTimes::default(),
             leader_check: LeaderCheck::default(),
@@ -440,7 +449,9 @@ impl RaftLoop {
         let before = self.context.member_status.leader.read();
         let term = self.parts.raft.status().hard_state.term.0;
         if leader != 0 && leader != before {
-            self.context.metrics.leader_changes.inc();
+            // A leader that was only suspected is no change, or a lossy link would fire alerts.
+            let is_change = std::mem::replace(&mut self.last_led_term, term) != term;
+            self.context.metrics.leader_changes.inc_by(is_change.into());
             self.context.member_log().leader_elected(before, leader, term);
             self.election.on_leader_elected(self.now);
         }
@@ -598,6 +609,8 @@ impl RaftLoop {
         }
         let also = [
             self.election.campaign_at(),
+            self.next_machine_probe_at(),
+            self.pending_reads.next_round_at().filter(|_| self.leader().is_some()),
             self.proposals.give_up_at(),
             self.stop_at,
             self.batch.due_at(),
@@ -652,6 +665,7 @@ impl RaftLoop {
         }
         self.forget_silent_leader();
         self.has_leader_timed_out = had_leader && self.leader().is_none();
+        self.probe_machine_if_due();
         self.campaign_if_due();
         self.give_up_if_due();
         if self.pending_reads.tick(now) {

@@ -243,7 +243,7 @@ impl Running {
     /// Proposes a request, and repeats it as long as there is no leader or the leader is lost.
     async fn propose(&self, request: InternalRaftRequest) -> Result<(), crate::Error> {
         loop {
-            match self.node.propose(request.clone()).await {
+            match self.node.driver.propose(request.clone()).await {
                 Err(
                     crate::Error::NoLeader
                     | crate::Error::LeaderLost

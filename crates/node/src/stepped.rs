@@ -32,6 +32,7 @@ pub use leases::PendingRenewal;
 
 /// The result of a request, with the revision of the store after it.
 type Outcome = Result<(Reply, i64), Error>;
+type PendingOutcome = oneshot::Receiver<Result<AppliedRequest, Error>>;
 type Job = Box<dyn FnOnce() -> Command + Send>;
 
 /// A member that the caller steps. It has the same raft loop as [`Running`](crate::Running), but
@@ -49,7 +50,9 @@ pub struct Stepped {
     reads: BTreeMap<u64, oneshot::Receiver<Result<(), Error>>>,
     /// The read that the supervisor has asked for.
     own_read: Option<oneshot::Receiver<Result<(), Error>>>,
-    pending_requests: BTreeMap<u64, oneshot::Receiver<Result<AppliedRequest, Error>>>,
+    pending_requests: BTreeMap<u64, PendingOutcome>,
+    /// The pending requests that may be repeated, each with the end of its time limit.
+    repeatable: BTreeMap<u64, (Arc<InternalRaftRequest>, Duration)>,
     compactions: VecDeque<CompactJob>,
     segments: VecDeque<pintle_wal::NextSegmentJob>,
     /// The work of other threads that ends with a command, by the time at which it does.
@@ -82,6 +85,7 @@ impl Stepped {
             reads: BTreeMap::new(),
             own_read: None,
             pending_requests: BTreeMap::new(),
+            repeatable: BTreeMap::new(),
             compactions,
             segments: VecDeque::new(),
             jobs: Vec::new(),
@@ -90,19 +94,26 @@ impl Stepped {
         })
     }
 
-    /// Queues a request for the next step. Returns its id, which is also in the log entry.
+    /// Queues a request for the next step. Returns its id, which is also in the log entry. A
+    /// repetition keeps the id, so that the log shows if a request is executed twice.
     pub fn propose(&mut self, request: InternalRaftRequest) -> u64 {
         let id = self.context.request_ids.next();
+        let deadline = self.context.now() + self.context.limits.request_timeout;
+        self.queue_attempt(id, Arc::new(request), deadline);
+        id
+    }
+
+    fn queue_attempt(&mut self, id: u64, mut request: Arc<InternalRaftRequest>, end: Duration) {
         let (answer, outcome) = oneshot::channel();
         self.pending_requests.insert(id, outcome);
-        match Proposal::new(id, request, || self.views().members.cluster_version()) {
-            Ok(mut proposal) => {
-                proposal.answer = Some(answer);
-                self.input.proposals.push(proposal);
+        match Proposal::new(id, &mut request, || self.views().members.cluster_version()) {
+            Ok(proposal) => {
+                let answer = Some(answer);
+                self.input.proposals.push(Proposal { answer, is_repeatable: true, ..proposal });
             }
             Err(refused) => drop(answer.send(Err(refused))),
         }
-        id
+        self.repeatable.insert(id, (request, end));
     }
 
     /// Runs a step of the raft loop, and sends a part of the history to slow watchers. Work for
@@ -140,7 +151,8 @@ impl Stepped {
         if self.has_due_jobs(now) { self.step(now) } else { Ok(()) }
     }
 
-    /// Returns the results since the last call, with the ids of the requests.
+    /// Returns the results since the last call, with the ids of the requests. A request that was
+    /// lost with its leader is queued again instead, unless its time is over.
     pub fn outcomes(&mut self) -> Vec<(u64, Outcome)> {
         let mut outcomes = Vec::new();
         self.pending_requests.retain(|id, outcome| {
@@ -150,6 +162,14 @@ impl Stepped {
                 Err(TryRecvError::Empty) => return true,
             };
             outcomes.push((*id, outcome));
+            false
+        });
+        outcomes.retain(|(id, outcome)| {
+            let is_lost = matches!(outcome, Err(Error::NotExecuted));
+            let now = self.context.now();
+            let repeated = self.repeatable.remove(id).filter(|(_, end)| is_lost && now < *end);
+            let Some((request, end)) = repeated else { return true };
+            self.queue_attempt(*id, request, end);
             false
         });
         outcomes
@@ -282,8 +302,11 @@ impl Stepped {
         true
     }
 
-    /// Returns the time of the next step that is due without input.
+    /// Returns the time of the next step that is due without further input.
     pub fn wake_at(&self) -> Duration {
+        if !self.input.proposals.is_empty() {
+            return self.context.now();
+        }
         self.jobs.iter().map(|(end, _)| *end).fold(self.raft_loop.wake_at(), Duration::min)
     }
 

@@ -95,6 +95,13 @@ pub enum Question {
     OwnRead,
     /// The member list of this candidate.
     Members(u64),
+    /// Whether the machine of the leader completes a TCP handshake. The raft loop needs the answer.
+    Machine {
+        /// The id of the leader.
+        member: u64,
+        /// The least time to wait for the handshake.
+        wait: Duration,
+    },
 }
 
 /// The work that the supervisor has for its member.

@@ -81,6 +81,27 @@ pub struct PeerHealth {
     pub has_slow_disk: bool,
 }
 
+/// The stream that another member has requested from this one, by the program that reads it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OutgoingStream {
+    /// pintle, which checks the term of a proposal.
+    ToPintle,
+    /// etcd, which checks it too.
+    ToEtcd,
+    /// pintle 0.1.0, which appends a proposal in any term.
+    WithoutFence,
+    /// There has been no stream for this long, so messages are posted.
+    MissingFor(Duration),
+}
+
+impl OutgoingStream {
+    /// Returns whether a message may be sent while this is the stream to its receiver.
+    pub fn may_carry(self, message: &raftpb::Message) -> bool {
+        let has_fence = message.term() != 0 && message.r#type() == raftpb::MessageType::MsgProp;
+        !has_fence || matches!(self, Self::ToPintle | Self::ToEtcd)
+    }
+}
+
 /// Sends messages and requests to the other members. Only `stop` may block.
 ///
 /// Messages may be lost, duplicated and reordered, as raft allows. Only a `MsgProp` must never
@@ -92,7 +113,7 @@ pub trait PeerTransport: Send + Sync + 'static {
     fn set_peers(&self, peers: Vec<Peer>);
 
     /// Sends messages, in order for each member, and leaves the list empty. Messages to unknown
-    /// members are dropped.
+    /// members are dropped, and so are those that [`OutgoingStream::may_carry`] forbids.
     fn send(&self, messages: &mut Vec<raftpb::Message>);
 
     /// Sends a `MsgSnap`, followed by its db file. It must not be encoded on the calling thread.
@@ -110,9 +131,14 @@ pub trait PeerTransport: Send + Sync + 'static {
         false
     }
 
-    /// Returns whether a member has connected to a peer URL of this one. By default all have.
-    fn is_reached_by(&self, _id: u64) -> bool {
-        true
+    /// Returns the stream to a member. By default there is one, without a fence.
+    fn stream_to(&self, _id: u64) -> OutgoingStream {
+        OutgoingStream::WithoutFence
+    }
+
+    /// Returns whether a member has connected to a peer URL of this one.
+    fn is_reached_by(&self, id: u64) -> bool {
+        !matches!(self.stream_to(id), OutgoingStream::MissingFor(_))
     }
 
     /// Returns whether the process at the URLs of a member refuses this one, for example as one of
@@ -159,6 +185,12 @@ pub trait PeerTransport: Send + Sync + 'static {
     /// transport, which may be waiting for the disk. By default the request fails.
     fn probe_read(&self, _member: u64) -> PeerResponse<PeerHealth> {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
+    }
+
+    /// Requests a TCP handshake from the machine of a member. Fails if there is no answer within
+    /// `wait`, or within four round trips if they take longer. By default it succeeds.
+    fn probe_machine(&self, _member: u64, _wait: Duration) -> PeerResponse<()> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Requests the report of a member. By default the request fails.

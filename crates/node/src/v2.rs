@@ -31,9 +31,8 @@ impl<'a> V2<'a> {
     /// Replicates a write of the v2 API, and returns its result once it is applied. Refuses it if
     /// it would stop another member.
     pub async fn propose(self, request: Request) -> Result<WriteResult, Error> {
-        self.context.v2_members.check_write()?;
-        let v2 = Some(Box::new(request));
-        match self.driver.propose(InternalRaftRequest { v2, ..Default::default() }).await? {
+        let request = InternalRaftRequest { v2: Some(Box::new(request)), ..Default::default() };
+        match crate::writes::propose(self.driver, request.into()).await? {
             (Reply::V2(result), _) => Ok(result),
             _ => Err(Error::UnknownMethod),
         }

@@ -310,8 +310,10 @@ fn attach_stream(
             shared.report_unreachable(from);
         }
     };
+    let writer = peer.requested_writer(stream_type);
     let AttachedStream { body, replaced_stream, dropped_messages } =
-        peer.requested_writer(stream_type).attach(connection, on_disconnect);
+        writer.attach(headers::requested_stream(headers), connection, on_disconnect);
+    node.peer_events().report_stream_request();
     if replaced_stream {
         peer.log_writer_disconnected(
             stream_type,

@@ -1,8 +1,8 @@
 //! Headers of requests between members: sender, recipient, cluster and versions.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
-use pintle_node::MemberId;
 use pintle_node::rejoin::StreamRequest;
+use pintle_node::{MemberId, OutgoingStream};
 
 use crate::rejection::Rejection;
 
@@ -19,6 +19,8 @@ pub(crate) const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluste
 pub(crate) const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
 /// Only in pintle: the id of the sender's process.
 pub(crate) const PROCESS: HeaderName = HeaderName::from_static("x-pintle-process");
+/// Only in pintle: the sender drops a proposal that names another term than the one it leads.
+pub(crate) const FENCE: HeaderName = HeaderName::from_static("x-pintle-fence");
 /// Only in pintle: the member that responds has a slow or stalled disk.
 pub(crate) const SLOW_DISK: HeaderName = HeaderName::from_static("x-pintle-slow-disk");
 
@@ -53,6 +55,7 @@ pub(crate) fn insert_identity(
     insert_id(headers, SERVER_FROM, member_id);
     insert_id(headers, CLUSTER_ID, cluster_id);
     headers.insert(SERVER_VERSION, HeaderValue::from_static(pintle_node::SERVER_VERSION));
+    headers.insert(FENCE, HeaderValue::from_static("1"));
     headers.insert(MIN_CLUSTER_VERSION, HeaderValue::from_static(MIN_SUPPORTED_VERSION_TEXT));
     if let Ok(urls) = HeaderValue::from_bytes(urls.join(",").as_bytes()) {
         headers.insert(PEER_URLS, urls);
@@ -70,6 +73,15 @@ pub fn stream_request<B>(request: &http::Request<B>) -> Option<StreamRequest> {
     let (_, from) = request.uri().path().strip_prefix("/raft/stream/")?.split_once('/')?;
     let from = MemberId(u64::from_str_radix(from, 16).ok()?);
     Some(StreamRequest { from, to: MemberId(get_id(request.headers(), &RAFT_TO)?) })
+}
+
+/// Returns the kind of stream that a request for one gets, by the program that has sent it.
+pub(crate) fn requested_stream(headers: &HeaderMap) -> OutgoingStream {
+    match (headers.contains_key(FENCE), headers.contains_key(PROCESS)) {
+        (true, _) => OutgoingStream::ToPintle,
+        (false, true) => OutgoingStream::WithoutFence,
+        (false, false) => OutgoingStream::ToEtcd,
+    }
 }
 
 pub(crate) fn get_id(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {

@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -74,28 +75,22 @@ fn parse_url(url: &str) -> Result<Url, RequestError> {
     Url::parse(url).map_err(|error| RequestError::Connection(format!("{url}: {error}")))
 }
 
-/// Connects to a member. All connections to members are created here.
-async fn connect(
-    dialer: &Dialer,
-    url: &Url,
-    write_timeout: Duration,
-) -> Result<WriteTimeoutStream, RequestError> {
-    let result = dialer.connect(url).await;
-    let stream =
-        result.map_err(|error| RequestError::Connection(format!("dial {url}: {error}")))?;
-    Ok(WriteTimeoutStream::new(stream, write_timeout))
-}
-
-/// Connects to a member within `timeout`. The connection accepts one request at a time, and fails
+/// Connects to a member within `timeout`, and also returns the address that has answered. All
+/// connections to members are created here. The connection accepts one request at a time, and fails
 /// if nothing can be written for `write_timeout`.
 pub(crate) async fn dial(
     dialer: &Dialer,
     url: &str,
     timeout: Duration,
     write_timeout: Duration,
-) -> Result<SendRequest<Body>, RequestError> {
+) -> Result<(SendRequest<Body>, Option<SocketAddr>), RequestError> {
     let connecting = async {
-        let stream = connect(dialer, &parse_url(url)?, write_timeout).await?;
+        let parsed = parse_url(url)?;
+        let result = dialer.connect(&parsed).await;
+        let stream =
+            result.map_err(|error| RequestError::Connection(format!("dial {parsed}: {error}")))?;
+        let address = stream.remote_address();
+        let stream = WriteTimeoutStream::new(stream, write_timeout);
         let (sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| {
                 RequestError::Connection(format!("dial {url}: {}", error_text(&error)))
@@ -104,7 +99,7 @@ pub(crate) async fn dial(
         tokio::spawn(async move {
             let _ = connection.await;
         });
-        Ok(sender)
+        Ok((sender, address))
     };
     tokio::time::timeout(timeout, connecting).await.unwrap_or(Err(RequestError::Timeout))
 }
@@ -209,7 +204,7 @@ impl ConnectionPool {
                 Err(failure) => return Err(RequestError::Connection(error_text(failure.error()))),
             }
         }
-        let mut sender = dial(&self.dialer, url, dial_timeout, WRITE_TIMEOUT).await?;
+        let (mut sender, _) = dial(&self.dialer, url, dial_timeout, WRITE_TIMEOUT).await?;
         let response = send_request(&mut sender, addressed()).await?;
         self.finish(url, sender, response).await
     }

@@ -1,9 +1,11 @@
 //! The pipeline: posts messages one by one to a member that has not requested a stream yet.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
+use pintle_node::OutgoingStream;
 use pintle_proto::Message as _;
 use pintle_proto::raftpb::{Message, MessageType};
 use tokio::sync::{Mutex, mpsc};
@@ -33,9 +35,11 @@ impl Pipeline {
         (Self { sender }, Arc::new(Mutex::new(receiver)))
     }
 
-    /// Queues a message. Returns false if the queue is full.
+    /// Queues a message. Returns false if the queue is full. A proposal with a fence is dropped,
+    /// because any program may answer a post. Its write is repeated under the next leader.
     pub(crate) fn push(&self, message: Message) -> bool {
-        self.sender.try_send(message).is_ok()
+        let may_post = OutgoingStream::MissingFor(Duration::ZERO).may_carry(&message);
+        !may_post || self.sender.try_send(message).is_ok()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Probes of another member: round-trip time, clock difference, and whether it serves reads.
+//! Probes of another member: round-trip time, clock difference, whether it serves reads, and
+//! whether its machine answers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,6 +20,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(1);
 /// Upper limit of different errors that are logged for one outage.
 const MAX_LOGGED_ERRORS: usize = 8;
+
+/// The least number of round trips that a machine gets for a handshake.
+const HANDSHAKE_ROUND_TRIPS: u32 = 4;
 
 /// The number of probes whose median is recorded as the round-trip time.
 const SMOOTHED_PROBES: usize = 5;
@@ -87,7 +91,9 @@ pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
         };
         logged_errors.clear();
         let round_trip = shared.metrics.round_trip.with_label_values(&[peer.id_text.as_str()]);
-        round_trip.observe(recent_round_trips.add(round_trip_time).as_secs_f64());
+        let median = recent_round_trips.add(round_trip_time);
+        round_trip.observe(median.as_secs_f64());
+        peer.note_round_trip(median);
         let Some(node) = shared.node() else { return };
         let drift = parse_time(response.body())
             .and_then(|peer_time| high_clock_drift(node.wall_clock(), peer_time, round_trip_time));
@@ -127,6 +133,21 @@ pub(crate) async fn probe_read(
         }
     }
     Err(error)
+}
+
+/// Asks for a TCP handshake at the address of a member's streams, without DNS or TLS. A member
+/// without such an address counts as answering.
+pub(crate) async fn probe_machine(
+    shared: Arc<Shared>,
+    member: u64,
+    wait: Duration,
+) -> Result<(), PeerError> {
+    let Some((to, round_trip)) = shared.peer(member).and_then(|it| it.route()) else {
+        return Ok(());
+    };
+    let wait = wait.max(round_trip * HANDSHAKE_ROUND_TRIPS);
+    let from = shared.identity.dialer.local_address;
+    pintle_net::machine_answers(from, to, wait).await.ok_or(PeerError::Timeout)
 }
 
 fn log_unhealthy_peer(peer: &RemotePeer, error: &RequestError, round_trip_time: Duration) {

@@ -1,5 +1,6 @@
 //! Another member: its URLs, streams and connections.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -68,6 +69,10 @@ struct ActiveStreams {
     since: Option<Instant>,
     /// The last time at which one of them was connected, or has delivered data.
     heard_at: Option<Instant>,
+    /// The address of the last one, unless that uses a unix socket.
+    address: Option<SocketAddr>,
+    /// The time that the last one has taken to connect, until a probe has measured a round trip.
+    round_trip: Duration,
 }
 
 impl RemotePeer {
@@ -248,12 +253,13 @@ impl RemotePeer {
         true
     }
 
-    /// Records that a stream from the member is connected.
-    pub(crate) fn stream_connected(&self) {
+    /// Records that a stream from the member is connected, and the time that this has taken.
+    pub(crate) fn stream_connected(&self, address: Option<SocketAddr>, took: Duration) {
         self.pace.note_contact();
         self.rejections.clear(self.id);
         let mut active = self.active_streams();
         active.count += 1;
+        (active.address, active.round_trip) = (address, took);
         active.heard_at = Some(Instant::now());
         if active.since.is_none() {
             active.since = Some(Instant::now());
@@ -298,6 +304,16 @@ impl RemotePeer {
     /// Returns how long streams from the member have been active, or `None` if there are none.
     pub(crate) fn active_for(&self) -> Option<Duration> {
         self.active_streams().since.map(|since| since.elapsed())
+    }
+
+    /// Returns the address of the streams from the member, and the time of a round trip to it.
+    pub(crate) fn route(&self) -> Option<(SocketAddr, Duration)> {
+        let active = self.active_streams();
+        active.address.filter(|_| active.count > 0).map(|address| (address, active.round_trip))
+    }
+
+    pub(crate) fn note_round_trip(&self, time: Duration) {
+        self.active_streams().round_trip = time;
     }
 
     /// Records that a stream from the member has delivered data.

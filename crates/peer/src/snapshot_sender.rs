@@ -143,7 +143,7 @@ async fn post_snapshot(
     request.headers_mut().insert(header::CONTENT_TYPE, octets);
     shared.insert_headers(request.headers_mut());
     http_client::address_request(&shared.identity.dialer, url, &mut request);
-    let mut sender = http_client::dial(
+    let (mut sender, _) = http_client::dial(
         &shared.identity.dialer,
         url,
         shared.identity.dial_timeout,

@@ -1,6 +1,8 @@
 //! Streams from another member, which this member requests.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
@@ -16,6 +18,13 @@ use crate::http_client::{self, RequestError};
 use crate::remote_peer::RemotePeer;
 use crate::retry_pace::RETRY_PAUSE;
 use crate::transport::Shared;
+
+/// The body of a new stream, the address of its other end, and the time to connect to that.
+struct DialedStream {
+    body: Incoming,
+    address: Option<SocketAddr>,
+    took: Duration,
+}
 
 /// The body of a stream, and the state of its decoding.
 struct IncomingStream {
@@ -34,7 +43,7 @@ pub(crate) async fn read_streams(
     loop {
         let url = peer.url();
         match dial_stream(&shared, &peer, stream_type, &url).await {
-            Ok(body) => {
+            Ok(DialedStream { body, address, took }) => {
                 logged_error = None;
                 tracing::info!(
                     "stream-reader-type" = stream_type.log_name(),
@@ -43,7 +52,7 @@ pub(crate) async fn read_streams(
                     "established TCP streaming connection with remote peer"
                 );
                 let started = Instant::now();
-                peer.stream_connected();
+                peer.stream_connected(address, took);
                 if let Some(node) = shared.node() {
                     node.peer_events().report_connected(peer.id);
                 }
@@ -114,12 +123,14 @@ async fn dial_stream(
     peer: &RemotePeer,
     stream_type: StreamType,
     url: &str,
-) -> Result<Incoming, RequestError> {
+) -> Result<DialedStream, RequestError> {
     let dial_timeout = shared.identity.dial_timeout;
     let connecting = async {
         let write_timeout = shared.identity.write_timeout;
-        let mut sender =
+        let started = Instant::now();
+        let (mut sender, address) =
             http_client::dial(&shared.identity.dialer, url, dial_timeout, write_timeout).await?;
+        let took = started.elapsed();
         let path =
             format!("/raft/stream/{}/{:x}", stream_type.path_segment(), shared.identity.member_id);
         let mut request: Request<http_client::Body> = get(&path);
@@ -143,7 +154,7 @@ async fn dial_stream(
         if !is_compatible {
             return Err(RequestError::Malformed("a stream of an unknown version".to_owned()));
         }
-        Ok(response.into_body())
+        Ok(DialedStream { body: response.into_body(), address, took })
     };
     // As long as etcd waits: the other member may have written messages into the stream already.
     timeout(dial_timeout + shared.identity.read_timeout, connecting)

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use hyper::body::Frame;
+use pintle_node::OutgoingStream;
 use pintle_proto::raftpb::Message;
 use prometheus::IntCounter;
 use tokio::time::{Instant, Sleep};
@@ -37,12 +38,14 @@ pub(crate) struct StreamWriter {
     state: Mutex<State>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
     queue: VecDeque<Box<Message>>,
     /// Id of the connected stream; 0 if there is none.
     current_stream_id: u64,
     last_stream_id: u64,
+    /// The kind of the connected stream, or the time since which there is none.
+    stream: Result<OutgoingStream, Instant>,
     waker: Option<Waker>,
     connection: Option<Arc<ServedConnection>>,
 }
@@ -51,7 +54,7 @@ struct State {
 #[derive(Debug, PartialEq)]
 pub(crate) enum PushResult {
     Queued,
-    /// There is no stream. Contains the message.
+    /// There is no stream that may carry the message, which this contains.
     NoStream(Box<Message>),
     /// The queue is full, and the message was dropped.
     QueueFull,
@@ -63,7 +66,15 @@ impl StreamWriter {
         sent_bytes: IntCounter,
         append_counter: Option<Arc<AppendCounter>>,
     ) -> Self {
-        Self { stream_type, sent_bytes, append_counter, state: Mutex::default() }
+        let state = Mutex::new(State {
+            queue: VecDeque::new(),
+            current_stream_id: 0,
+            last_stream_id: 0,
+            stream: Err(Instant::now()),
+            waker: None,
+            connection: None,
+        });
+        Self { stream_type, sent_bytes, append_counter, state }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -74,7 +85,8 @@ impl StreamWriter {
     /// batch.
     pub(crate) fn push(&self, message: Box<Message>) -> PushResult {
         let mut state = self.state();
-        if state.current_stream_id == 0 {
+        // The queue ends with its stream, so no other program can get the message.
+        if !state.stream.is_ok_and(|stream| stream.may_carry(&message)) {
             return PushResult::NoStream(message);
         }
         if state.queue.len() >= MAX_QUEUED_MESSAGES {
@@ -82,6 +94,10 @@ impl StreamWriter {
         }
         state.queue.push_back(message);
         PushResult::Queued
+    }
+
+    pub(crate) fn stream(&self) -> OutgoingStream {
+        self.state().stream.unwrap_or_else(|since| OutgoingStream::MissingFor(since.elapsed()))
     }
 
     /// Returns whether a stream is connected.
@@ -111,6 +127,7 @@ impl StreamWriter {
     /// the messages that the stream has taken may be lost then.
     pub(crate) fn attach(
         self: &Arc<Self>,
+        stream: OutgoingStream,
         connection: Arc<ServedConnection>,
         on_disconnect: impl FnOnce() + Send + Sync + 'static,
     ) -> AttachedStream {
@@ -119,6 +136,7 @@ impl StreamWriter {
         let dropped_messages = detach(&mut state);
         state.last_stream_id += 1;
         state.current_stream_id = state.last_stream_id;
+        state.stream = Ok(stream);
         state.connection = Some(connection);
         let body = StreamBody {
             writer: Arc::clone(self),
@@ -148,6 +166,7 @@ pub(crate) struct AttachedStream {
 /// Closes the current stream and clears the queue. Returns whether messages were dropped.
 fn detach(state: &mut State) -> bool {
     state.current_stream_id = 0;
+    state.stream = Err(Instant::now());
     let dropped_messages = !state.queue.is_empty();
     state.queue.clear();
     if let Some(connection) = state.connection.take() {
@@ -253,7 +272,7 @@ mod tests {
         let is_disconnected = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_disconnected);
         let on_disconnect = move || flag.store(true, Ordering::SeqCst);
-        (writer.attach(Arc::new(ServedConnection::default()), on_disconnect), is_disconnected)
+        (writer.attach(OutgoingStream::ToPintle, Arc::default(), on_disconnect), is_disconnected)
     }
 
     fn poll(body: &mut StreamBody) -> Poll<Option<Bytes>> {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, header};
 use pintle_node::{
-    AppendStats, DbSnapshot, HashKv, LeaseTimeToLive, Node, Peer, PeerError, PeerHash, PeerHealth,
-    PeerReport, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
+    AppendStats, DbSnapshot, HashKv, LeaseTimeToLive, Node, OutgoingStream, Peer, PeerError,
+    PeerHash, PeerHealth, PeerReport, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
 };
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::{LeaseTimeToLiveRequest, Member};
@@ -381,8 +381,9 @@ impl PeerTransport for Transport {
         self.shared.peer(id).is_some_and(|peer| peer.has_missed_heartbeat())
     }
 
-    fn is_reached_by(&self, id: u64) -> bool {
-        self.shared.peer(id).is_some_and(|peer| peer.reaches_this_member())
+    fn stream_to(&self, id: u64) -> OutgoingStream {
+        let missing = OutgoingStream::MissingFor(Duration::MAX);
+        self.shared.peer(id).map_or(missing, |peer| peer.message_writer.stream())
     }
 
     fn is_rejected_by(&self, id: u64) -> bool {
@@ -479,6 +480,10 @@ impl PeerTransport for Transport {
     fn probe_read(&self, member: u64) -> PeerResponse<PeerHealth> {
         let urls = self.shared.peer(member).map(|peer| peer.urls()).unwrap_or_default();
         Box::pin(probe::probe_read(Arc::clone(&self.shared), urls))
+    }
+
+    fn probe_machine(&self, member: u64, wait: Duration) -> PeerResponse<()> {
+        Box::pin(probe::probe_machine(Arc::clone(&self.shared), member, wait))
     }
 
     fn report(&self, member: u64) -> PeerResponse<PeerReport> {

@@ -13,8 +13,8 @@
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`, `messages`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
 //! `lease_holder`, `slow_disks`, `apply_ahead`, `supervision`, `member_changes`, `healer`,
-//! `data_loss`, `operator`, `final_checks`, `backups`, `endings`, `cases`, `scripts`, `founders`.
-//! `rollbacks` is a simulation of its own.
+//! `data_loss`, `operator`, `final_checks`, `backups`, `endings`, `cases`, `scripts`, `founders`,
+//! `leader_loss`. `rollbacks` is a simulation of its own.
 
 mod apply_ahead;
 mod backups;
@@ -32,6 +32,7 @@ mod founders;
 mod healer;
 mod host;
 mod large_store;
+mod leader_loss;
 mod lease_holder;
 mod member_changes;
 mod messages;
@@ -51,7 +52,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pintle_env::Random;
-use pintle_node::{Fatal, Stepped};
+use pintle_node::{Fatal, OutgoingStream, Stepped};
 
 use crate::check::Timestamp;
 use crate::digest::Digest;
@@ -67,6 +68,8 @@ use data_loss::DataLoss;
 use event_queue::{Event, EventQueue, HostIndex};
 use healer::{Healer, IdHistory};
 use host::{Host, options_of};
+pub use leader_loss::Loss;
+use leader_loss::SteadyRequests;
 use lease_holder::LeaseHolder;
 use member_changes::JoiningMember;
 use network::{LinkQuality, Network};
@@ -159,6 +162,7 @@ struct Cluster {
     committed_state: CommittedState,
     clients: Vec<Client>,
     holder: LeaseHolder,
+    steady: SteadyRequests,
     slow_disks: Option<SlowDisks>,
     backups: Option<Backups>,
     history: ClientHistory,
@@ -223,6 +227,7 @@ impl Cluster {
             committed_state: CommittedState::new(&common)?,
             clients,
             holder: LeaseHolder::default(),
+            steady: SteadyRequests::default(),
             slow_disks: None,
             backups: plan.makes_backups.then(|| Backups::new(Random::new(!seed), plan.bug)),
             history: ClientHistory::default(),
@@ -339,6 +344,9 @@ impl Cluster {
                 let id = self.hosts[peer].id;
                 self.call_member(host, |member| member.report_connected(id))
             }
+            Event::MachineProbed { host, has_answered, .. } => {
+                self.call_member(host, |member| member.note_machine(has_answered))
+            }
             Event::RemovalNoticed { host, .. } => self.handle_failure(host, &Fatal::Removed),
             Event::Synced { host, number, .. } => self.complete_sync(host, number),
             Event::BackgroundWork { host, .. } => self.run_background_work(host),
@@ -411,6 +419,9 @@ impl Cluster {
         if self.faults.changes_options {
             // Operators change such options one member at a time.
             machine.options.raft.pre_vote = self.random.chance(1, 2);
+            machine.requested_stream =
+                [OutgoingStream::ToPintle, OutgoingStream::ToEtcd, OutgoingStream::WithoutFence]
+                    [self.random.index(3)];
         }
         let logged = machine.logged_indexes();
         if let Err(failure) = machine.bootstrap(now, &self.digest, unsynced) {
@@ -538,6 +549,7 @@ impl Cluster {
         }
         self.report.steps += 1;
         self.run_jobs(host);
+        self.update_streams(host);
         let transfers = self.begin_supervision(host);
         let stepped = self.hosts[host].step(now);
         if stepped.is_ok() {

@@ -60,7 +60,7 @@ pub use check::{
     Timestamp, WatchRecord, Watcher, check_hashes, check_leases, check_linearizable, check_watch,
 };
 pub use cluster::{
-    BackupReport, Case, CaseCounts, ClusterBug, ClusterPlan, ClusterReport, Ending, Healing,
+    BackupReport, Case, CaseCounts, ClusterBug, ClusterPlan, ClusterReport, Ending, Healing, Loss,
     Rollback, Scenario, Script, measure_failover, run_cluster, run_rollback, run_script,
 };
 pub use run::{Bug, Plan, Report, run};

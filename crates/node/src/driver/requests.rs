@@ -27,17 +27,35 @@ const READ_LIMIT: usize = 100_000;
 const FAILED_READ_TIME: Duration = Duration::from_millis(500);
 
 impl Driver {
-    /// Replicates a request and returns its result once it is applied. The header may name the
-    /// user.
+    /// Replicates a request of this member, and returns its result once it is applied. It may rest
+    /// on the knowledge of a leader, so it fails when that leader is lost.
     pub(crate) async fn propose(
         &self,
         request: impl Into<Arc<InternalRaftRequest>>,
     ) -> Result<(Reply, i64), Error> {
-        let request = request.into();
-        let (begun, kind) = (self.context.now(), RequestKind::of(&request));
+        self.attempt(&mut request.into(), self.context.now(), false).await
+    }
+
+    /// Makes an attempt to replicate a client's request, whose time limit has `begun` earlier. The
+    /// caller must repeat it after [`Error::NotExecuted`]. The header may name the user.
+    pub(crate) fn propose_repeatable(
+        &self,
+        request: &mut Arc<InternalRaftRequest>,
+        begun: Duration,
+    ) -> impl Future<Output = Result<(Reply, i64), Error>> {
+        self.attempt(request, begun, true)
+    }
+
+    async fn attempt(
+        &self,
+        request: &mut Arc<InternalRaftRequest>,
+        begun: Duration,
+        is_repeatable: bool,
+    ) -> Result<(Reply, i64), Error> {
+        let kind = RequestKind::of(request);
         let count_refused =
             |_: &Error| self.context.metrics.observe_request(kind, false, Duration::ZERO);
-        let answer = self.enqueue(request).inspect_err(count_refused)?;
+        let answer = self.enqueue(request, is_repeatable).inspect_err(count_refused)?;
         let given_up = DropGuard::new((), |()| self.record_failed(kind, begun, None));
         let outcome = self.wait_until_applied(answer, begun).await;
         DropGuard::dismiss(given_up);
@@ -52,6 +70,9 @@ impl Driver {
     /// Counts and logs a queued proposal that has failed with an error, or whose caller has given
     /// up.
     fn record_failed(&self, kind: RequestKind, begun: Duration, error: Option<&Error>) {
+        if error == Some(&Error::NotExecuted) {
+            return;
+        }
         let context = &*self.context;
         let took = context.now().saturating_sub(begun);
         // As in etcd, a request that was rejected when it was applied counts as a success.
@@ -73,7 +94,8 @@ impl Driver {
         begun: Duration,
     ) -> Result<AppliedRequest, Error> {
         let _pending = self.context.metrics.pending_proposal();
-        let answered = tokio::time::timeout(self.context.limits.request_timeout, async {
+        let deadline = begun + self.context.limits.request_timeout;
+        let answered = tokio::time::timeout(deadline.saturating_sub(self.context.now()), async {
             // The step that ends a delay takes the queue, or is followed by one that does.
             if !self.context.member_status.delays_proposals.is_set() {
                 self.step_after_ready_tasks().await;
@@ -92,7 +114,8 @@ impl Driver {
 
     fn enqueue(
         &self,
-        request: Arc<InternalRaftRequest>,
+        request: &mut Arc<InternalRaftRequest>,
+        is_repeatable: bool,
     ) -> Result<oneshot::Receiver<Result<AppliedRequest, Error>>, Error> {
         let context = &*self.context;
         if context.member_status.stopped.is_set() {
@@ -106,7 +129,7 @@ impl Driver {
             return Err(Error::TooLarge);
         }
         let (answer, outcome) = oneshot::channel();
-        proposal.answer = Some(answer);
+        (proposal.answer, proposal.is_repeatable) = (Some(answer), is_repeatable);
         if self.queue.push_proposal(proposal, QUEUE_LIMIT) {
             Ok(outcome)
         } else {

@@ -180,6 +180,7 @@ impl RaftLoop {
         match entry.body {
             EntryBody::Empty | EntryBody::RejectedConfChange => {
                 self.parts.state.apply_empty(at);
+                self.proposals.on_new_term(at.term, self.now);
                 self.lead_if_elected(at);
                 Ok(())
             }
@@ -195,7 +196,6 @@ impl RaftLoop {
     /// applied everything from before.
     fn lead_if_elected(&mut self, at: EntryId) {
         let term = at.term;
-        self.proposals.on_new_term(self.now);
         let status = self.parts.raft.status();
         if status.soft_state.role != StateRole::Leader
             || status.hard_state.term.0 != term

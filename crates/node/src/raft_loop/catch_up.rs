@@ -39,6 +39,10 @@ impl CatchUp {
         Self { contact_at: now, read: None, probe: None, next_probe_at: now }
     }
 
+    pub(super) fn contact_at(&self) -> Duration {
+        self.contact_at
+    }
+
     /// Notes a message of another member.
     pub(super) fn note_message<P>(&mut self, now: Duration, body: &Body<P>) {
         if let Body::Heartbeat { .. }

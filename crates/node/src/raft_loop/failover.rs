@@ -13,8 +13,8 @@
 //! - Of two members that send pre-votes at the same time, the one with the lower id gives up.
 //! - A member that sees no leader elected tries again, after a longer pause each time.
 //!
-//! Without `--pre-vote`, and when a leader hangs without closing its connections, the election
-//! timeout applies.
+//! A leader whose machine vanishes closes no connection: [`super::silent_leader`] notices that.
+//! Without `--pre-vote`, and when the process of a leader hangs, the election timeout applies.
 
 use pintle_raft::{Body, EntryId, NodeId, StateRole};
 

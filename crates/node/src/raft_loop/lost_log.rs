@@ -85,7 +85,7 @@ impl RaftLoop {
     /// Notices the answer to that question. Raft would drop it if the leader has joined the cluster
     /// in the lost part of the log.
     pub(super) fn note_confirmation(&mut self, message: &Message<Payload>) {
-        if let (Some(round), Body::ReadIndexResp { context, .. }) =
+        if let (Some(round), Body::ReadIndexResp { context, heartbeat_commit: None, .. }) =
             (self.leader_check.round, &message.body)
             && message.term >= self.parts.raft.status().hard_state.term
         {

@@ -7,6 +7,7 @@ use pintle_proto::etcdserverpb::{
 use pintle_raft::{DropReason, StateRole, StepError};
 
 use super::RaftLoop;
+use super::fence::Route;
 use super::proposals::{MemberChangeProposal, PendingRequest};
 use crate::observability::lifecycle_log;
 use crate::raft_loop::queue::{Command, Proposal};
@@ -45,7 +46,8 @@ impl RaftLoop {
         let term = self.parts.raft.status().hard_state.term.0;
         match self.parts.raft.propose_conf_change(change) {
             Ok(()) => {
-                self.proposals.add_pending(id, PendingRequest { answer, term, since: self.now });
+                let pending = PendingRequest { answer, term, since: self.now, is_fenced: false };
+                self.proposals.add_pending(id, pending);
             }
             // The caller may have gone away.
             Err(error) => drop(answer.send(Err(proposal_error(&error)))),
@@ -53,7 +55,7 @@ impl RaftLoop {
     }
 
     pub(super) fn propose(&mut self, proposal: Proposal) {
-        let Proposal { request, encoded, mut answer } = proposal;
+        let Proposal { request, encoded, mut answer, is_repeatable } = proposal;
         let id = request.header.as_ref().map_or(request.id, |header| header.id);
         let term = self.parts.raft.status().hard_state.term.0;
         let is_refused = self.backlog_refuses(&request) && !self.catch_up.is_pending();
@@ -62,20 +64,26 @@ impl RaftLoop {
             let _ = answer.send(Err(Error::TooManyRequests));
             return;
         }
+        let route = if is_repeatable { self.route_to_leader() } else { Route::Unfenced };
         // A request of the leader itself must never be held: it could reach the next leader.
-        let is_too_early = answer.is_some() && self.must_callers_wait();
+        let is_too_early =
+            route == Route::Undecided || (answer.is_some() && self.must_callers_wait());
         if is_too_early || (!self.accepts_proposals() && !self.is_sole_voter()) {
-            self.proposals.hold(Proposal { request, encoded, answer });
+            self.proposals.hold(Proposal { request, encoded, answer, is_repeatable });
             return;
         }
         // An entry in an older format is decoded from the log, as on other members.
         let request = Some(request).filter(|request| !version_compat::has_v2_form(request));
-        let payload = Payload { encoded, request };
-        match self.parts.raft.propose(payload) {
+        let (payload, is_fenced) = (Payload { encoded, request }, route == Route::Fenced);
+        let proposed = match is_fenced {
+            true => self.parts.raft.propose_fenced(payload),
+            false => self.parts.raft.propose(payload),
+        };
+        match proposed {
             Ok(()) => {
                 if let Some(answer) = answer {
-                    self.proposals
-                        .add_pending(id, PendingRequest { answer, term, since: self.now });
+                    let pending = PendingRequest { answer, term, since: self.now, is_fenced };
+                    self.proposals.add_pending(id, pending);
                 }
             }
             Err(failure) => {
@@ -144,6 +152,7 @@ impl RaftLoop {
     /// Finds out which pending requests were inside a snapshot that was just installed, and will
     /// therefore never be applied here. Others may still follow in the log.
     pub(super) fn give_up_after_snapshot(&mut self) {
+        self.proposals.forbid_repetition();
         self.propose_marker(u64::MAX, &Error::Timeout);
     }
 
@@ -182,7 +191,7 @@ impl RaftLoop {
     pub(super) fn propose_own(&mut self, request: InternalRaftRequest) -> u64 {
         let id = self.context.request_ids.next();
         let agreed = || self.parts.state.views().members.cluster_version();
-        match Proposal::new(id, request, agreed) {
+        match Proposal::new(id, &mut request.into(), agreed) {
             Ok(proposal) => self.propose(proposal),
             Err(error) => tracing::debug!(%error, "did not propose a request of this member"),
         }

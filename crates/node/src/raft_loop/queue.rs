@@ -24,6 +24,8 @@ pub(crate) struct Proposal {
     pub(crate) request: Arc<InternalRaftRequest>,
     pub(crate) encoded: Bytes,
     pub(crate) answer: Option<ResponseSender>,
+    /// Whether the caller repeats the request after [`Error::NotExecuted`].
+    pub(crate) is_repeatable: bool,
 }
 
 impl Proposal {
@@ -31,18 +33,17 @@ impl Proposal {
     /// the cluster version that `agreed` returns. The caller sets `answer` to receive the result.
     pub(crate) fn new(
         id: u64,
-        request: impl Into<Arc<InternalRaftRequest>>,
+        shared: &mut Arc<InternalRaftRequest>,
         agreed: impl FnOnce() -> Option<Version>,
     ) -> Result<Self, Error> {
-        let mut shared = request.into();
-        let request = Arc::make_mut(&mut shared);
+        let request = Arc::make_mut(shared);
         request.header.get_or_insert_default().id = id;
         if let Some(v2) = &mut request.v2 {
             // The log has it without the header.
             v2.id = Some(id);
         }
         let encoded = version_compat::encode(request, agreed)?;
-        Ok(Self { request: shared, encoded, answer: None })
+        Ok(Self { request: Arc::clone(shared), encoded, answer: None, is_repeatable: false })
     }
 
     /// Returns whether the caller has given up. The request must then not be proposed any more.

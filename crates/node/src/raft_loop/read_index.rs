@@ -2,20 +2,27 @@
 //! that were acknowledged before the read began.
 //!
 //! One round confirms the leader for all reads that wait when it starts. Reads that arrive later
-//! share the next round.
+//! share the next round, which need not wait for the end of the earlier ones.
+//!
+//! The guarantee: among three voters, a read takes little more than one round trip between members,
+//! at the leader and at a follower. No read relies on a clock.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use pintle_raft::StepError;
 
 use super::RaftLoop;
 use crate::Error;
 use crate::raft_loop::queue::Read;
 use crate::wire::Payload;
 
+/// The number of unconfirmed rounds up to which another one starts at once. Further ones are paced.
+const UNPACED_ROUNDS: usize = 4;
+/// The number of paced rounds that start within the duration of one, and their shortest interval.
+const ROUNDS_PER_TRIP: u32 = 16;
+const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(1);
 /// With this many unconfirmed rounds, only a repetition starts another.
-const MAX_ROUNDS: usize = 4;
+const MAX_ROUNDS: usize = 32;
 /// Time without an answer after which another round starts, as a message may be lost. The earlier
 /// rounds stay, because their answers may only be slow.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -35,6 +42,8 @@ pub(super) struct PendingReads {
     /// The unconfirmed rounds, the oldest first.
     rounds: Vec<ReadIndexRound>,
     needs_repetition: bool,
+    /// The time that the last confirmed round has taken.
+    round_duration: Duration,
     /// Confirmed reads, with the index that must be applied before they are answered.
     confirmed: Vec<(u64, Vec<Read>)>,
 }
@@ -83,8 +92,17 @@ impl PendingReads {
         self.rounds.first().map(|round| round.requested_at)
     }
 
-    fn can_start_round(&self) -> bool {
-        self.needs_repetition || (!self.waiting.is_empty() && self.rounds.len() < MAX_ROUNDS)
+    /// Returns the time of the next round, if reads wait for the pace.
+    pub(super) fn next_round_at(&self) -> Option<Duration> {
+        let is_paced = (UNPACED_ROUNDS..MAX_ROUNDS).contains(&self.rounds.len());
+        let newest = self.rounds.last().filter(|_| is_paced && !self.waiting.is_empty())?;
+        Some(newest.requested_at + (self.round_duration / ROUNDS_PER_TRIP).max(MIN_ROUND_INTERVAL))
+    }
+
+    fn can_start_round(&self, now: Duration) -> bool {
+        self.needs_repetition
+            || (!self.waiting.is_empty() && self.rounds.len() < UNPACED_ROUNDS)
+            || self.next_round_at().is_some_and(|at| at <= now)
     }
 
     /// Moves all waiting reads into a new round.
@@ -94,20 +112,11 @@ impl PendingReads {
         self.needs_repetition = false;
     }
 
-    /// Puts the reads of a round that could not be started back into the next one.
-    fn cancel_round(&mut self, number: u64) {
-        let Some(at) = self.rounds.iter().position(|round| round.number == number) else { return };
-        let mut reads = self.rounds.remove(at).reads;
-        reads.append(&mut self.waiting);
-        self.waiting = reads;
-    }
-
     /// Handles the confirmation of a round by a quorum: all writes that were acknowledged before it
     /// are at or before `index`. Earlier rounds are confirmed with it.
-    fn confirmed(&mut self, index: u64, number: u64) {
-        if !self.rounds.iter().any(|round| round.number == number) {
-            return;
-        }
+    fn confirmed(&mut self, index: u64, number: u64, now: Duration) {
+        let Some(round) = self.rounds.iter().find(|round| round.number == number) else { return };
+        self.round_duration = now.saturating_sub(round.requested_at);
         let (done, rest): (Vec<_>, Vec<_>) =
             self.rounds.drain(..).partition(|round| round.number <= number);
         self.rounds = rest;
@@ -136,7 +145,7 @@ impl RaftLoop {
     /// Handles the confirmation of a round for reads or for leases.
     pub(super) fn round_confirmed(&mut self, index: u64, context: &[u8]) {
         let Ok(number) = context.try_into().map(u64::from_be_bytes) else { return };
-        self.pending_reads.confirmed(index, number);
+        self.pending_reads.confirmed(index, number, self.now);
         if self.context.lessor.lock().round_confirmed(number) {
             self.context.lessor.changed.notify_waiters();
         }
@@ -154,17 +163,15 @@ impl RaftLoop {
 
     /// Starts a round for the waiting reads, if there is a leader.
     pub(super) fn request_read_index(&mut self) {
-        if self.leader().is_none() || !self.pending_reads.can_start_round() {
+        if self.leader().is_none() || !self.pending_reads.can_start_round(self.now) {
             return;
         }
         // The leader identifies rounds by number alone, so it must be unique among members.
         let number = self.context.request_ids.next();
         self.pending_reads.start_round(number, self.now);
-        match self.parts.raft.read_index(round_context(number)) {
-            Ok(()) => {}
-            Err(StepError::Dropped(_)) => self.pending_reads.cancel_round(number),
-            // The round is repeated after `RETRY_AFTER`, or the member stops.
-            Err(error) => tracing::debug!(%error, "read index was not asked"),
+        if let Err(error) = self.parts.raft.read_index(round_context(number)) {
+            // A later round confirms this one too, or the member stops.
+            tracing::debug!(%error, "read index was not asked");
         }
     }
 }
@@ -186,11 +193,11 @@ mod tests {
         let mut rounds = 0;
         (0..7000).step_by(100).find(|&now| {
             while let Some((number, _)) = answers.pop_front_if(|(_, at)| *at <= now) {
-                reads.confirmed(1, number);
+                reads.confirmed(1, number, Duration::from_millis(now));
             }
             reads.applied(1);
             reads.tick(Duration::from_millis(now));
-            if reads.can_start_round() {
+            if reads.can_start_round(Duration::from_millis(now)) {
                 rounds += 1;
                 reads.start_round(rounds, Duration::from_millis(now));
                 answers.extend((rounds > lost).then_some((rounds, now + round_ms)));
@@ -208,6 +215,33 @@ mod tests {
     }
 
     #[test]
+    fn concurrent_reads_take_little_more_than_one_round_trip() {
+        for (round_ms, longest_ms) in [(2, 2), (10, 10), (400, 425)] {
+            let (mut reads, mut answers) = (PendingReads::default(), VecDeque::new());
+            let (mut results, mut longest) = (VecDeque::new(), 0);
+            for ms in 0..5000 {
+                let now = Duration::from_millis(ms);
+                while let Some((number, _)) = answers.pop_front_if(|(_, at)| *at <= ms) {
+                    reads.confirmed(1, number, now);
+                }
+                reads.applied(1);
+                let (read, result) = oneshot::channel();
+                reads.add(&mut vec![read]);
+                results.push_back((ms, result));
+                while let Some((at, _)) = results.pop_front_if(|(_, it)| it.try_recv().is_ok()) {
+                    // The pace is known after the first rounds.
+                    longest = if at < 2000 { 0 } else { longest.max(ms - at) };
+                }
+                if reads.can_start_round(now) {
+                    reads.start_round(ms, now);
+                    answers.push_back((ms, ms + round_ms));
+                }
+            }
+            assert!((round_ms..=longest_ms).contains(&longest), "{longest} ms for {round_ms}");
+        }
+    }
+
+    #[test]
     fn rounds_end_with_their_callers() {
         let mut reads = PendingReads::default();
         let (read, result) = oneshot::channel();
@@ -217,6 +251,6 @@ mod tests {
         reads.start_round(2, RETRY_AFTER);
         drop(result);
         assert!(!reads.tick(RETRY_AFTER * 2));
-        assert!(reads.rounds.is_empty() && !reads.can_start_round());
+        assert!(reads.rounds.is_empty() && !reads.can_start_round(RETRY_AFTER * 2));
     }
 }

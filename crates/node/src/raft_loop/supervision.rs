@@ -8,12 +8,12 @@ use pintle_raft::{NodeId, Progress, ProgressState, StateRole};
 use pintle_state::MemberId;
 
 use super::{Parts, RaftLoop};
-use crate::Question;
 use crate::context::Context;
 use crate::quorum::quorum;
 use crate::supervisor::{
     DiskState, KnownMember, LeaderAction, LeaderObservations, LogPositions, Reason,
 };
+use crate::{OutgoingStream, Question};
 
 impl RaftLoop {
     /// Runs a step of the supervisor. Returns whether it has had any actions.
@@ -100,16 +100,23 @@ impl RaftLoop {
                 "transferee-member-id" = %to,
                 "transferring leadership because the disk is stalled"
             ),
+            Reason::Unreachable => tracing::warn!(
+                "transferee-member-id" = %to,
+                remedy = "open the peer port of this member, or correct its peer URLs",
+                "transferring leadership because the other members cannot connect to this one"
+            ),
             Reason::Priority => tracing::info!(
                 "transferee-member-id" = %to,
                 "transferring leadership to a member with a higher --leader-priority"
             ),
         }
-        if reason == Reason::Priority {
-            self.context.metrics.priority_transfers.inc();
-        } else {
-            self.context.metrics.slow_disk_transfers.inc();
-            self.context.member_status.record_disk_transfer(self.now);
+        match reason {
+            Reason::Priority => self.context.metrics.priority_transfers.inc(),
+            Reason::Unreachable => {}
+            Reason::StalledLog(_) | Reason::SlowLog(_) | Reason::StalledDisk => {
+                self.context.metrics.slow_disk_transfers.inc();
+                self.context.member_status.record_disk_transfer(self.now);
+            }
         }
     }
 }
@@ -145,6 +152,10 @@ fn list_members(context: &Context, parts: &Parts) -> Vec<KnownMember> {
         connected_for: match *id == status.id {
             true => Some(Duration::MAX),
             false => context.peers.get().and_then(|transport| transport.active_for(id.get())),
+        },
+        lacks_stream_for: match context.peers.get().map(|it| it.stream_to(id.get())) {
+            Some(OutgoingStream::MissingFor(time)) => time,
+            _ => Duration::ZERO,
         },
         matched: progress.matched().0,
     });

@@ -51,6 +51,12 @@ impl Stepped {
         self.input.commands.push(Command::Call(Box::new(note)));
     }
 
+    /// Queues the answer to [`Question::Machine`] for the next step.
+    pub fn note_machine(&mut self, has_answered: bool) {
+        let note = move |it: &mut RaftLoop| it.note_machine_probe(has_answered);
+        self.input.commands.push(Command::Call(Box::new(note)));
+    }
+
     /// Notes that another member with a healthy disk has served a read.
     pub fn note_read(&self, id: u64) {
         self.context.supervisor().note_read(self.context.now(), id, false);

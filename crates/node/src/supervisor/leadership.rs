@@ -7,15 +7,19 @@
 //! | the member stops, or is removed | | the best one that is connected |
 //! | the log is slow | a quorum of the others is four times as quick | one that may lead |
 //! | another file is stalled | a quorum of the others has healthy disks | one that may lead |
+//! | the peer port is closed | most other voters lack its streams | one that they all reach |
 //! | `--leader-priority` | no obstacle for ten seconds | one with a higher priority |
 //!
-//! The guarantee: the last three transfers never go to a member that has a `CORRUPT` alarm, is
+//! The guarantee: the last four transfers never go to a member that has a `CORRUPT` alarm, is
 //! behind, or reports that it does not reach a voter that the leader reaches. If one of them fails,
 //! that member is not tried again for a minute.
 //!
 //! No transfer for a disk goes to a member that, by the reports, would need that disk for its
 //! quorum. Reports can be wrong, so a leader with a stalled log then mutes itself, and the others
 //! elect a successor if they can. With a slow log or another stalled file it stays, as etcd's does.
+//!
+//! A leader with a closed peer port still replicates, because it connects to the others. But they
+//! cannot forward the renewals of leases to it.
 //!
 //! Priorities do not affect elections: a member of low priority must win if it alone has the newest
 //! entry. While its disk is well and all priorities are equal, a leader asks each voter for its
@@ -61,6 +65,8 @@ pub(crate) enum Reason {
     SlowLog(SlowSync),
     /// An operation on any file is stalled.
     StalledDisk,
+    /// The other members cannot connect to the leader.
+    Unreachable,
     Priority,
 }
 
@@ -207,7 +213,9 @@ impl Supervisor {
         self.peers.note_readiness(&candidates, now);
 
         let own_priority = Some(self.settings.priority);
+        let is_unreachable = self.is_unreachable(&others);
         let may_hand_over = seen.disk != DiskState::Healthy
+            || is_unreachable
             || candidates.iter().any(|candidate| {
                 candidate.priority.is_some() && candidate.priority != own_priority
             });
@@ -215,9 +223,43 @@ impl Supervisor {
         let asked = connected.filter(|candidate| may_hand_over || candidate.priority.is_none());
         let mut actions: Vec<_> = asked.map(|candidate| LeaderAction::Ask(candidate.id)).collect();
 
-        candidates.retain(|candidate| candidate.priority > own_priority);
-        actions.extend(self.follow_priorities(candidates, now));
+        if is_unreachable {
+            actions.extend(self.hand_over_to_reachable(candidates, &others, now));
+        } else {
+            candidates.retain(|candidate| candidate.priority > own_priority);
+            actions.extend(self.follow_priorities(candidates, now));
+        }
         actions
+    }
+
+    /// Returns whether a majority of the other voters has run for an election timeout without a
+    /// stream from this leader.
+    fn is_unreachable(&self, others: &[KnownMember]) -> bool {
+        let timeout = self.settings.election_timeout;
+        let voters = others.iter().filter(|member| member.is_voter);
+        let lacks_stream =
+            |it: &&KnownMember| it.connected_for >= Some(timeout) && it.lacks_stream_for >= timeout;
+        voters.clone().filter(lacks_stream).count() >= quorum(voters.count())
+    }
+
+    /// Returns the transfer to the best of the members that all running voters report to reach.
+    fn hand_over_to_reachable(
+        &mut self,
+        mut candidates: Vec<Candidate>,
+        others: &[KnownMember],
+        now: Duration,
+    ) -> Option<LeaderAction> {
+        let reaches = |voter: u64, id: u64| {
+            let report = self.peers.recent_report(voter, now);
+            voter == id || report.is_some_and(|it| it.is_known_to_reach(id))
+        };
+        candidates.retain(|Candidate { id, obstacle, connected_for, .. }| {
+            connected_for.is_some()
+                && obstacle.is_none_or(|obstacle| !obstacle.forbids_transfer())
+                && connected_voters(others).all(|voter| reaches(voter, *id))
+                && !self.peers.was_chosen_within(TRANSFER_PAUSE, *id, now)
+        });
+        choose_successor(candidates).map(|best| self.transfer(best.id, Reason::Unreachable, now))
     }
 
     /// Returns the transfer to the best of the members of higher priority, if one is ready.

@@ -62,9 +62,16 @@ pub(crate) fn message_to_pb(message: Message<Payload>) -> raftpb::Message {
         }
         Body::HeartbeatResp { context } => out.context = context.map(heartbeat_context_to_pb),
         Body::TransferLeader | Body::TimeoutNow => {}
-        Body::ReadIndex { context } => out.entries = vec![context_entry(context)],
-        Body::ReadIndexResp { index, context } => {
+        // The id of a follower that confirms the leader is in a field that etcd ignores here. An
+        // etcd that forwards the request may name itself as the sender, which voids the offer.
+        Body::ReadIndex { context, sender_confirms } => {
+            out.reject_hint = sender_confirms.then_some(from.get());
+            out.entries = vec![context_entry(context)];
+        }
+        Body::ReadIndexResp { index, context, heartbeat_commit } => {
             out.index = Some(index.0);
+            out.reject_hint = heartbeat_commit.map(|_| to.get());
+            out.commit = heartbeat_commit.map(|commit| commit.0);
             out.entries = vec![context_entry(context)];
         }
     }
@@ -177,9 +184,13 @@ fn body_from_pb(
         }
         MessageType::MsgTransferLeader => Body::TransferLeader,
         MessageType::MsgTimeoutNow => Body::TimeoutNow,
-        MessageType::MsgReadIndex => Body::ReadIndex { context: read_index_context(message)? },
+        MessageType::MsgReadIndex => {
+            let sender_confirms = message.reject_hint() == message.from();
+            Body::ReadIndex { context: read_index_context(message)?, sender_confirms }
+        }
         MessageType::MsgReadIndexResp => {
-            Body::ReadIndexResp { index, context: read_index_context(message)? }
+            let heartbeat_commit = (message.reject_hint() != 0).then_some(commit);
+            Body::ReadIndexResp { index, context: read_index_context(message)?, heartbeat_commit }
         }
         // Types that are local to a member, or need no action.
         _ => return Ok(None),

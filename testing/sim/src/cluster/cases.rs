@@ -52,6 +52,8 @@ cases! {
     VoterAddedLate,
     /// A leader hands over to a member with a higher `--leader-priority`.
     PriorityTransfer,
+    /// The machine of a silent leader does not answer a follower.
+    SilentMachine,
     /// A member without a leader sends its clients away.
     ClientsMoved,
     /// A machine has joined by itself, and votes.

@@ -183,9 +183,11 @@ impl Cluster {
 
     /// Passes the answers of a member to the clients.
     pub(super) fn deliver_results(&mut self, host: HostIndex) -> CheckResult {
+        let now = self.now();
         let Some(member) = self.hosts[host].member.as_mut() else { return Ok(()) };
         let mut ends = Vec::new();
         for (id, outcome) in member.outcomes() {
+            self.steady.note_end((host, id), now, outcome.as_ref().err());
             let end = match outcome {
                 Ok((reply, revision)) => RequestResult::Answered(ModelReply::from(reply), revision),
                 Err(Error::Rejected(rejected)) => {
@@ -216,6 +218,7 @@ impl Cluster {
             ends.push((id, end));
         }
         for (id, outcome) in member.finished_reads() {
+            self.steady.note_end((host, id), now, outcome.as_ref().err());
             ends.push((
                 id,
                 if outcome.is_ok() { RequestResult::ReadConfirmed } else { RequestResult::Refused },

@@ -33,6 +33,8 @@ pub(super) enum Event {
     ConnectionLost { host: HostIndex, incarnation: u64, peer: HostIndex },
     /// A connection is restored.
     ConnectionRestored { host: HostIndex, incarnation: u64, peer: HostIndex },
+    /// A member's probe of its leader's machine ends.
+    MachineProbed { host: HostIndex, incarnation: u64, has_answered: bool },
     /// A member learns that it was removed.
     RemovalNoticed { host: HostIndex, incarnation: u64 },
     /// A log sync is complete.
@@ -79,6 +81,7 @@ impl Event {
             | Self::SnapshotReported { host, incarnation, .. }
             | Self::ConnectionLost { host, incarnation, .. }
             | Self::ConnectionRestored { host, incarnation, .. }
+            | Self::MachineProbed { host, incarnation, .. }
             | Self::RemovalNoticed { host, incarnation }
             | Self::Call { host, incarnation, .. }
             | Self::Synced { host, incarnation, .. }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use pintle_env::{Disk as _, Random, SimDisk};
 use pintle_node::{
-    Bootstrap, DbSnapshot, Environment, Error, Fatal, LeaseTimeToLive, Options, Peer, PeerError,
-    PeerHash, PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage, Stepped,
-    StorageOptions,
+    Bootstrap, DbSnapshot, Environment, Error, Fatal, LeaseTimeToLive, Options, OutgoingStream,
+    Peer, PeerError, PeerHash, PeerResponse, PeerTransport, PeerVersion, RaftOptions,
+    SnapshotMessage, Stepped, StorageOptions,
 };
 use pintle_proto::etcdserverpb::Member;
 use pintle_proto::raftpb;
@@ -19,6 +19,7 @@ use pintle_wal::{SnapshotId, Wal};
 use super::cases::{Case, CaseCounts};
 use super::clock::HostClock;
 use super::healer::Call;
+use super::messages::Streams;
 use super::renewals::{ActiveRenewal, ForwardedRenewal};
 use super::supervision::Connections;
 use crate::bit_flips::BitFlips;
@@ -47,6 +48,7 @@ struct PeerRecorder {
     /// The ids of members that have sent it a message, and so can be reached.
     reachable: Mutex<BTreeSet<u64>>,
     connections: Mutex<Connections>,
+    streams: Mutex<Streams>,
     is_unreached: bool,
 }
 
@@ -72,7 +74,10 @@ impl PeerTransport for PeerRecorder {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let reachable = self.reachable.lock().unwrap_or_else(PoisonError::into_inner);
         let reached = |to: &u64| known.contains(to) || reachable.contains(to);
-        let carried = messages.drain(..).filter(|message| reached(&message.to()));
+        let is_carried = |message: &raftpb::Message| {
+            reached(&message.to()) && self.stream_to(message.to()).may_carry(message)
+        };
+        let carried: Vec<_> = messages.drain(..).filter(is_carried).collect();
         self.sent().messages.extend(carried);
     }
 
@@ -82,6 +87,10 @@ impl PeerTransport for PeerRecorder {
 
     fn active_for(&self, id: u64) -> Option<Duration> {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner).active_for(id)
+    }
+
+    fn stream_to(&self, id: u64) -> OutgoingStream {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner).to(id)
     }
 
     fn is_reached_by(&self, _: u64) -> bool {
@@ -168,6 +177,8 @@ pub(super) struct Host {
     pub(super) has_left: bool,
     /// Whether its peer URL leads the others to another machine.
     pub(super) is_unreached: bool,
+    /// The program that its process stands for. Only the fence of proposals differs.
+    pub(super) requested_stream: OutgoingStream,
     /// The number of steps until all keys of the v2 API are compared.
     pub(super) steps_to_v2_comparison: u64,
 }
@@ -202,6 +213,7 @@ impl Host {
             next_supervision: Duration::ZERO,
             has_left: false,
             is_unreached: false,
+            requested_stream: OutgoingStream::ToPintle,
             steps_to_v2_comparison: 0,
         }
     }
@@ -357,6 +369,10 @@ impl Host {
 
     pub(super) fn connections(&self) -> MutexGuard<'_, Connections> {
         self.peers.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn streams(&self) -> MutexGuard<'_, Streams> {
+        self.peers.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn take_sent(&mut self) -> SentMessages {

@@ -1,7 +1,9 @@
 //! Carries the messages and snapshots of members through the network.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pintle_node::OutgoingStream;
 use pintle_proto::raftpb::{Message, MessageType};
 
 use super::Cluster;
@@ -10,7 +12,36 @@ use super::network::Delivery;
 use super::plan::ClusterBug;
 use crate::violation::{CheckResult, Checker, ensure};
 
+/// The streams from a member to the others, at the time of its last step.
+#[derive(Debug, Default)]
+pub(super) struct Streams {
+    now: Duration,
+    /// Each stream, or the time at which it was first found missing.
+    by_id: BTreeMap<u64, Result<OutgoingStream, Duration>>,
+}
+
+impl Streams {
+    pub(super) fn to(&self, id: u64) -> OutgoingStream {
+        let stream = self.by_id.get(&id).copied().unwrap_or(Err(Duration::ZERO));
+        stream.unwrap_or_else(|since| OutgoingStream::MissingFor(self.now - since))
+    }
+}
+
 impl Cluster {
+    /// Shows a member the streams that the others have requested. A cut link ends none.
+    pub(super) fn update_streams(&self, host: HostIndex) {
+        let (now, mut streams) = (self.now(), self.hosts[host].streams());
+        streams.now = now;
+        for (id, to) in &self.by_id {
+            let receiver = &self.hosts[*to];
+            let stream = streams.by_id.entry(*id).or_insert(Err(now));
+            match receiver.member.is_some() && receiver.id == *id {
+                true => *stream = Ok(receiver.requested_stream),
+                false => *stream = stream.and(Err(now)),
+            }
+        }
+    }
+
     /// Sends the messages of a member.
     pub(super) fn send(&mut self, host: HostIndex) -> CheckResult {
         let now = self.now();
@@ -100,7 +131,12 @@ impl Cluster {
             return Ok(());
         }
         self.hosts[to].add_sender(message.from());
-        let message = self.apply_planted_bug(to, message);
+        let mut message = self.apply_planted_bug(to, message);
+        let ignores_fence = self.hosts[to].requested_stream == OutgoingStream::WithoutFence
+            || self.plan.bug == Some(ClusterBug::NoFence);
+        if ignores_fence && message.r#type() == MessageType::MsgProp {
+            message.term = None;
+        }
         let Some(member) = self.hosts[to].member.as_mut() else { return Ok(()) };
         let taken = member.deliver(message);
         ensure(taken.is_ok(), Checker::Bootstrap, || format!("a member's message: {taken:?}"))?;

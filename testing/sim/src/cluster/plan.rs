@@ -230,6 +230,8 @@ pub enum ClusterBug {
     CommitBeforeSync,
     /// The same, but only if the log has synced other entries with those indexes.
     CommitTrustsReplacedEntries,
+    /// Members take a proposal in any term, although they promise otherwise.
+    NoFence,
     /// One member receives altered entries.
     AlteredEntries,
     /// Linearizable reads are answered without a read barrier.

@@ -10,7 +10,7 @@ use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use super::backups::Backups;
 use super::cases::Case;
 use super::event_queue::Event;
-use super::{Cluster, ClusterPlan, Healing, Scenario, founders};
+use super::{Cluster, ClusterPlan, Healing, Loss, Scenario, founders, leader_loss};
 use crate::violation::{CheckResult, Checker, Violation, ensure};
 
 /// A situation that a script reaches.
@@ -29,6 +29,10 @@ pub enum Script {
     WipedUnknownFounder,
     /// A founder starts for the first time when its vote is needed.
     LateFounder,
+    /// The leader is lost during a steady stream of writes and reads, of which none may fail.
+    LostLeader(Loss),
+    /// A follower gets its own write inside a snapshot, and then an entry of a later term.
+    WriteInsideSnapshot,
 }
 
 /// Runs a script on a cluster without clients and faults.
@@ -40,6 +44,8 @@ pub fn run_script(seed: u64, script: Script) -> Result<(), Violation> {
         Script::WipedFounder => founders::wipe_founder(seed, true),
         Script::WipedUnknownFounder => founders::wipe_founder(seed, false),
         Script::LateFounder => founders::start_late_founder(seed),
+        Script::LostLeader(loss) => leader_loss::lose_leader(seed, loss),
+        Script::WriteInsideSnapshot => leader_loss::hide_write_in_snapshot(seed),
     };
     done.map_err(|(checker, what)| Violation { seed, action: 0, checker, what })
 }

@@ -9,7 +9,7 @@ use pintle_raft::StateRole;
 
 use super::Cluster;
 use super::cases::Case;
-use super::event_queue::HostIndex;
+use super::event_queue::{Event, HostIndex};
 use crate::violation::{CheckResult, Checker, ensure};
 
 /// The interval of the steps of a supervisor that follow a timer.
@@ -63,6 +63,9 @@ impl Cluster {
     }
 
     fn answer_question(&mut self, host: HostIndex, question: Question) {
+        if let Question::Machine { member, wait } = question {
+            return self.probe_machine(host, member, wait);
+        }
         let (Question::Report(id) | Question::Read(id) | Question::Members(id)) = question else {
             return;
         };
@@ -85,6 +88,17 @@ impl Cluster {
             }
             _ => {}
         }
+    }
+
+    /// The kernel of a paused or killed process answers too, unless packets are lost.
+    fn probe_machine(&mut self, host: HostIndex, member: u64, wait: Duration) {
+        let is_cut =
+            |to: &HostIndex| self.network.is_cut(host, *to) || self.network.is_cut(*to, host);
+        let has_answered = !self.by_id.get(&member).is_some_and(is_cut)
+            && !self.random.chance(self.network.quality.lost_permille, 1000);
+        self.report.cases.record_if(!has_answered, Case::SilentMachine);
+        let incarnation = self.hosts[host].incarnation;
+        self.events.schedule_after(wait, Event::MachineProbed { host, incarnation, has_answered });
     }
 
     /// Returns whether a member leads, or reaches the newest leader and knows it.

@@ -53,6 +53,11 @@ fn detects_files_and_acknowledgements_that_are_ahead_of_the_log() {
 }
 
 #[test]
+fn detects_a_write_that_is_executed_twice() {
+    is_detected(ClusterBug::NoFence, &[Checker::Log]);
+}
+
+#[test]
 fn detects_altered_entries() {
     is_detected(ClusterBug::AlteredEntries, &[Checker::Raft]);
 }

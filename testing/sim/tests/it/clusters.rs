@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use pintle_sim::{
-    BackupReport, Case, ClusterPlan, ClusterReport, Scenario, Script, measure_failover,
+    BackupReport, Case, ClusterPlan, ClusterReport, Loss, Scenario, Script, measure_failover,
     run_cluster, run_script,
 };
 
@@ -107,6 +107,7 @@ fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
         ("checks of healthy backups", sum.backups.health_checks),
         ("long applies", sum.cases.of(Case::LongApply)),
         ("entries from a disk", sum.cases.of(Case::EntriesFromDisk)),
+        ("silent machines", sum.cases.of(Case::SilentMachine)),
         ("joins", sum.cases.of(Case::Join)),
         ("replacements", sum.cases.of(Case::Replacement)),
         ("late voters", sum.cases.of(Case::LateVoter)),
@@ -150,6 +151,18 @@ fn a_flapping_link_does_not_depose_the_leader() {
         let sum = run_plans(0..10, |_| plan);
         assert!(sum.flaps > 100, "{sum:?}");
     }
+}
+
+#[test]
+fn the_loss_of_the_leader_fails_no_request_and_repeats_no_write() {
+    for loss in [Loss::Kill, Loss::Hang, Loss::Pause, Loss::Vanish, Loss::Transfer] {
+        run_all(seeds(6), |seed| run_script(seed, Script::LostLeader(loss)));
+    }
+}
+
+#[test]
+fn a_write_that_may_be_inside_a_snapshot_is_not_repeated() {
+    run_all(seeds(6), |seed| run_script(seed, Script::WriteInsideSnapshot));
 }
 
 #[test]

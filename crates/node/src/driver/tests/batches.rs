@@ -34,7 +34,8 @@ fn put(cluster: &Cluster, number: usize, count: u64) -> u64 {
     let Node { context, driver } = &cluster.members[number].node;
     let before = driver.raft_loop().status().last_index.0;
     for _ in 0..count {
-        let proposal = Proposal::new(context.request_ids.next(), put_request(), || None).unwrap();
+        let proposal =
+            Proposal::new(context.request_ids.next(), &mut put_request().into(), || None).unwrap();
         assert!(driver.queue.push_proposal(proposal, usize::MAX));
     }
     driver.step_or_wake();

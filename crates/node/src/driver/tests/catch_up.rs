@@ -19,7 +19,8 @@ fn queue_put(cluster: &Cluster) -> oneshot::Receiver<Result<AppliedRequest, Erro
     let Node { context, driver } = &cluster.members[TESTED].node;
     let put = Some(PutRequest { key: "k".into(), ..Default::default() });
     let request = InternalRaftRequest { put, ..Default::default() };
-    let mut proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
+    let mut proposal =
+        Proposal::new(context.request_ids.next(), &mut request.into(), || None).unwrap();
     let (answer, result) = oneshot::channel();
     proposal.answer = Some(answer);
     assert!(driver.queue.push_proposal(proposal, usize::MAX));

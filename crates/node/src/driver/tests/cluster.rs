@@ -342,7 +342,8 @@ impl Cluster {
     /// Applies a request on all members that are not behind. Returns the revision after it.
     pub(super) fn write(&mut self, request: InternalRaftRequest) -> i64 {
         let Node { context, driver } = self.leader();
-        let proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
+        let proposal =
+            Proposal::new(context.request_ids.next(), &mut request.into(), || None).unwrap();
         assert!(driver.queue.push_proposal(proposal, usize::MAX));
         self.tick();
         let store = self.members[1].store();

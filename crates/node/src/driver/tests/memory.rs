@@ -44,7 +44,8 @@ fn put(value_bytes: usize) -> InternalRaftRequest {
 /// Queues the request of a client at a member.
 fn call(cluster: &Cluster, member: usize, request: InternalRaftRequest) -> Answer {
     let Node { context, driver } = &cluster.members[member].node;
-    let mut proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
+    let mut proposal =
+        Proposal::new(context.request_ids.next(), &mut request.into(), || None).unwrap();
     let (answer, result) = oneshot::channel();
     proposal.answer = Some(answer);
     assert!(driver.queue.push_proposal(proposal, usize::MAX));

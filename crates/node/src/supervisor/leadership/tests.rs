@@ -32,6 +32,8 @@ enum Health {
     Corrupt,
     /// It is a learner that only the leader reaches.
     RemoteLearner,
+    /// It connects to the others, but they cannot connect to it.
+    ClosedPort,
 }
 
 struct Model {
@@ -126,8 +128,12 @@ impl Model {
             id: at as u64 + 1,
             is_voter: *health != Health::RemoteLearner,
             is_corrupt: *health == Health::Corrupt,
-            connected_for: (*health != Health::Disconnected)
+            connected_for: (![Health::Disconnected, Health::ClosedPort].contains(health))
                 .then(|| seconds(self.now - self.disconnected_at[at])),
+            lacks_stream_for: match (self.health[self.leader], health) {
+                (Health::ClosedPort, _) | (_, Health::Disconnected) => seconds(self.now),
+                _ => Duration::ZERO,
+            },
             matched: self.now.saturating_sub(if *health == Health::Lagging { 3 } else { 1 }),
         });
         members.collect()
@@ -136,7 +142,7 @@ impl Model {
     fn report(&self, at: usize) -> Option<PeerReport> {
         let is_reached = |id: &u64| match (self.health[at], self.health[*id as usize - 1]) {
             (Health::HalfCutOff, _) | (_, Health::RemoteLearner) => *id == self.leader as u64 + 1,
-            (_, Health::Disconnected) => false,
+            (_, Health::Disconnected | Health::ClosedPort) => false,
             _ => true,
         };
         let is_silent = |id: &u64| match self.health[at] {
@@ -144,7 +150,7 @@ impl Model {
             Health::MissesLast => *id == self.health.len() as u64,
             _ => false,
         };
-        (self.health[at] != Health::Hung).then(|| PeerReport {
+        (![Health::Hung, Health::ClosedPort].contains(&self.health[at])).then(|| PeerReport {
             priority: self.priorities[at],
             declines: self.now < self.declines_until[at],
             has_slow_disk: Some(self.health[at] == Health::SlowLog),
@@ -290,6 +296,37 @@ fn a_flapping_favourite_causes_one_transfer_a_minute() {
         model.run(1);
     }
     assert_eq!(model.transfers.len(), 10, "{:?}", model.transfers);
+}
+
+#[test]
+fn a_leader_with_a_closed_port_tries_each_member_that_all_reach_once_a_minute() {
+    use Health::{ClosedPort, Corrupt, Deaf, Disconnected, Well};
+    let cases: [(&[Health], &[usize]); 6] = [
+        (&[ClosedPort, Well, Well], &[2, 1]),
+        (&[ClosedPort, Well, Corrupt], &[1]),
+        (&[ClosedPort, Well, Deaf], &[2]),
+        (&[ClosedPort, Well, Well, Well, Disconnected], &[3, 2, 1]),
+        // One voter is no majority of the others, and those that are down say nothing.
+        (&[ClosedPort, Well, Disconnected], &[]),
+        (&[Well, Disconnected, Disconnected, Well, Well], &[]),
+    ];
+    for (health, expected) in cases {
+        let mut model = Model::new(&vec![0; health.len()], 0);
+        model.health = health.to_vec();
+        let transfers = (0..60).filter_map(|_| {
+            model.now += 1;
+            model.step(DiskState::Healthy, None)
+        });
+        assert_eq!(transfers.collect::<Vec<_>>(), expected, "{health:?}");
+    }
+}
+
+#[test]
+fn a_favourite_with_a_closed_port_does_not_get_the_leadership() {
+    let mut model = Model::new(&[0, 0, 9], 0);
+    model.health[2] = Health::ClosedPort;
+    model.run(200);
+    assert_eq!(model.transfers, []);
 }
 
 #[test]
