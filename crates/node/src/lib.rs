@@ -97,7 +97,7 @@ pub use supervisor::{
 pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
 pub use transport::{
     LeaseTimeToLive, OutgoingStream, Peer, PeerError, PeerHash, PeerHealth, PeerResponse,
-    PeerTransport, PeerVersion,
+    PeerTransport, PeerVersion, has_fence,
 };
 pub use v2::V2;
 pub use v2::member_stats::MemberStats;

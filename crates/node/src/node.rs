@@ -74,7 +74,7 @@ impl Node {
 
     /// Replicates a request and returns its result once it is applied. The header may name the
     /// user. Refuses a request that would stop a member of etcd, or that it would apply
-    /// differently. A change of the leader delays the request, and does not fail it.
+    /// differently. A request that was certainly lost with a leader is repeated.
     pub fn propose(
         &self,
         request: impl Into<Arc<InternalRaftRequest>>,

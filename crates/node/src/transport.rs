@@ -90,16 +90,20 @@ pub enum OutgoingStream {
     ToEtcd,
     /// pintle 0.1.0, which appends a proposal in any term.
     WithoutFence,
-    /// There has been no stream for this long, so messages are posted.
+    /// There has been no lasting stream for this long, and there is none now. Messages are posted.
     MissingFor(Duration),
 }
 
 impl OutgoingStream {
     /// Returns whether a message may be sent while this is the stream to its receiver.
     pub fn may_carry(self, message: &raftpb::Message) -> bool {
-        let has_fence = message.term() != 0 && message.r#type() == raftpb::MessageType::MsgProp;
-        !has_fence || matches!(self, Self::ToPintle | Self::ToEtcd)
+        !has_fence(message) || matches!(self, Self::ToPintle | Self::ToEtcd)
     }
+}
+
+/// Returns whether a message is a proposal that may be appended in one term only.
+pub fn has_fence(message: &raftpb::Message) -> bool {
+    message.term() != 0 && message.r#type() == raftpb::MessageType::MsgProp
 }
 
 /// Sends messages and requests to the other members. Only `stop` may block.

@@ -1,11 +1,9 @@
 //! The pipeline: posts messages one by one to a member that has not requested a stream yet.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
-use pintle_node::OutgoingStream;
 use pintle_proto::Message as _;
 use pintle_proto::raftpb::{Message, MessageType};
 use tokio::sync::{Mutex, mpsc};
@@ -35,11 +33,10 @@ impl Pipeline {
         (Self { sender }, Arc::new(Mutex::new(receiver)))
     }
 
-    /// Queues a message. Returns false if the queue is full. A proposal with a fence is dropped,
-    /// because any program may answer a post. Its write is repeated under the next leader.
+    /// Queues a message. Returns false if it is dropped: the queue is full, or it is a proposal with
+    /// a fence, which the program that answers a post might ignore.
     pub(crate) fn push(&self, message: Message) -> bool {
-        let may_post = OutgoingStream::MissingFor(Duration::ZERO).may_carry(&message);
-        !may_post || self.sender.try_send(message).is_ok()
+        !pintle_node::has_fence(&message) && self.sender.try_send(message).is_ok()
     }
 }
 

@@ -71,7 +71,7 @@ struct ActiveStreams {
     heard_at: Option<Instant>,
     /// The address of the last one, unless that uses a unix socket.
     address: Option<SocketAddr>,
-    /// The time that the last one has taken to connect, until a probe has measured a round trip.
+    /// The median of the last probes. Before the first probe of a stream, the time of its dial.
     round_trip: Duration,
 }
 
@@ -177,6 +177,7 @@ impl RemotePeer {
     /// dropped.
     pub(crate) fn send(&self, message: Box<Message>) -> bool {
         let (is_append, message_type) = (is_append(&message), message.r#type());
+        let has_fence = pintle_node::has_fence(&message);
         let mut result = PushResult::NoStream(message);
         for (writer, accepts_message) in
             [(&self.msgapp_writer, is_append), (&self.message_writer, true)]
@@ -186,6 +187,7 @@ impl RemotePeer {
                 result => result,
             };
         }
+        let has_lost_stream = has_fence && matches!(result, PushResult::NoStream(_));
         let is_queued = match result {
             PushResult::Queued => true,
             PushResult::QueueFull => false,
@@ -196,7 +198,9 @@ impl RemotePeer {
             }
         };
         if !is_queued {
-            self.log_dropped(message_type);
+            if !has_lost_stream {
+                self.log_dropped(message_type);
+            }
             self.metrics.sent_failures.with_label_values(&[self.id_text.as_str()]).inc();
             if let Some(counter) = self.append_counter.as_ref().filter(|_| is_append) {
                 counter.failed();

@@ -27,6 +27,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The size of the messages up to which their sender writes them itself.
 const MAX_INLINE_BYTES: usize = 16 << 10;
 const MAX_INLINE_MESSAGES: usize = 4;
+/// Streams that end within this time of each other count as one loss. A proxy may cut them all.
+const FLAP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The queue of messages for one type of stream to one member. It outlives the connections.
 #[derive(Debug)]
@@ -44,8 +46,11 @@ struct State {
     /// Id of the connected stream; 0 if there is none.
     current_stream_id: u64,
     last_stream_id: u64,
-    /// The kind of the connected stream, or the time since which there is none.
-    stream: Result<OutgoingStream, Instant>,
+    /// The kind of the connected stream.
+    stream: Option<OutgoingStream>,
+    /// The end of the last stream, and of the last one that has lasted.
+    ended_at: Option<Instant>,
+    missing_since: Instant,
     waker: Option<Waker>,
     connection: Option<Arc<ServedConnection>>,
 }
@@ -70,7 +75,9 @@ impl StreamWriter {
             queue: VecDeque::new(),
             current_stream_id: 0,
             last_stream_id: 0,
-            stream: Err(Instant::now()),
+            stream: None,
+            ended_at: None,
+            missing_since: Instant::now(),
             waker: None,
             connection: None,
         });
@@ -86,7 +93,7 @@ impl StreamWriter {
     pub(crate) fn push(&self, message: Box<Message>) -> PushResult {
         let mut state = self.state();
         // The queue ends with its stream, so no other program can get the message.
-        if !state.stream.is_ok_and(|stream| stream.may_carry(&message)) {
+        if !state.stream.is_some_and(|stream| stream.may_carry(&message)) {
             return PushResult::NoStream(message);
         }
         if state.queue.len() >= MAX_QUEUED_MESSAGES {
@@ -97,7 +104,8 @@ impl StreamWriter {
     }
 
     pub(crate) fn stream(&self) -> OutgoingStream {
-        self.state().stream.unwrap_or_else(|since| OutgoingStream::MissingFor(since.elapsed()))
+        let state = self.state();
+        state.stream.unwrap_or_else(|| OutgoingStream::MissingFor(state.missing_since.elapsed()))
     }
 
     /// Returns whether a stream is connected.
@@ -136,7 +144,7 @@ impl StreamWriter {
         let dropped_messages = detach(&mut state);
         state.last_stream_id += 1;
         state.current_stream_id = state.last_stream_id;
-        state.stream = Ok(stream);
+        state.stream = Some(stream);
         state.connection = Some(connection);
         let body = StreamBody {
             writer: Arc::clone(self),
@@ -166,7 +174,12 @@ pub(crate) struct AttachedStream {
 /// Closes the current stream and clears the queue. Returns whether messages were dropped.
 fn detach(state: &mut State) -> bool {
     state.current_stream_id = 0;
-    state.stream = Err(Instant::now());
+    if state.stream.take().is_some() {
+        let now = Instant::now();
+        if state.ended_at.replace(now).is_none_or(|previous| now >= previous + FLAP_INTERVAL) {
+            state.missing_since = now;
+        }
+    }
     let dropped_messages = !state.queue.is_empty();
     state.queue.clear();
     if let Some(connection) = state.connection.take() {
@@ -320,6 +333,18 @@ mod tests {
         drop(second);
         assert!(second_disconnected.load(Ordering::SeqCst));
         assert_eq!(writer.push(message(3)), PushResult::NoStream(message(3)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn streams_that_keep_breaking_count_as_missing() {
+        let (writer, ms) = (writer(), Duration::from_millis);
+        for (lasts, missing_for) in [(100, 0), (100, 100), (100, 200), (500, 0)] {
+            let (attached, _) = attach(&writer);
+            tokio::time::advance(ms(lasts)).await;
+            assert_eq!(writer.stream(), OutgoingStream::ToPintle);
+            drop(attached);
+            assert_eq!(writer.stream(), OutgoingStream::MissingFor(ms(missing_for)));
+        }
     }
 
     #[tokio::test]

@@ -5,11 +5,12 @@
 //! told to stop only if the rules of Raft were broken.
 //!
 //! A [`Contradiction`] alone proves nothing, since a deposed leader may lack committed entries and
-//! messages may be late. So the node ignores the message and asks that leader for a read index. A
-//! leader answers only after a quorum has confirmed it, later than the question. Then no later term
-//! had a leader when the question was asked, so it must have every entry that was committed by
-//! then (paper 5.4.3), and its answer must cover them (thesis 6.4). A deposed leader never answers,
-//! and ignoring it costs nothing: it cannot commit, and steps down at its next quorum check.
+//! messages may be late. So the node ignores the message and asks that leader for a read index,
+//! without offering to confirm it. The leader answers only after a quorum has confirmed it, later
+//! than the question. Then no later term had a leader when the question was asked, so it must have
+//! every entry that was committed by then (paper 5.4.3), and its answer must cover them (thesis
+//! 6.4). A deposed leader never answers, and ignoring it costs nothing: it cannot commit, and steps
+//! down at its next quorum check.
 //!
 //! etcd-io/raft answers without a quorum if there is one voter. That matters in two cases:
 //!

@@ -130,7 +130,7 @@ impl<P> Body<P> {
     }
 
     /// Returns whether the term of the message says nothing about the term of its sender.
-    pub(crate) const fn has_no_term(&self) -> bool {
+    pub(crate) const fn lacks_sender_term(&self) -> bool {
         matches!(self, Self::Propose { .. } | Self::ReadIndex { .. })
     }
 

@@ -200,7 +200,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     }
 
     fn send(&mut self, to: NodeId, body: Body<P>) {
-        let term = if body.has_no_term() { Term::ZERO } else { self.term };
+        let term = if body.lacks_sender_term() { Term::ZERO } else { self.term };
         self.send_with_term(term, to, body);
     }
 
@@ -289,7 +289,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             // It must not be forwarded either: its sender repeats it in a later term.
             return Err(StepError::Dropped(DropReason::OtherTerm));
         }
-        if !message.body.has_no_term() {
+        if !message.body.lacks_sender_term() {
             if message.term > self.term {
                 if !self.handle_higher_term(&message) {
                     return Ok(());

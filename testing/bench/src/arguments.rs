@@ -241,8 +241,8 @@ impl Arguments {
                 self.failure = Some(match value.clone().string()?.as_str() {
                     "kill" => LeaderFailure::Kill,
                     "hang" => LeaderFailure::Hang,
-                    "cut" => LeaderFailure::Cut,
-                    other => bail!("must be kill, hang or cut, not {other}"),
+                    "drop" => LeaderFailure::Drop,
+                    other => bail!("must be kill, hang or drop, not {other}"),
                 });
             }
             _ => unreachable!("no command accepts --{name}"),

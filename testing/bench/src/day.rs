@@ -43,6 +43,12 @@ const LOADS: [(&str, u32); 3] = [("at rest", 0), ("15 a second", 15), ("300 a se
 /// Counting system calls costs CPU time, so that happens before the measurement.
 const WARM_UP: Duration = Duration::from_secs(2);
 
+/// The least number of updates of a load. With fewer, the p99 is one of the few slowest.
+const MIN_UPDATES: u32 = 600;
+/// The size of a segment of the log, and the requests in flight that fill the first one.
+const SEGMENT_BYTES: usize = 64_000_000;
+const FILLERS: usize = 32;
+
 /// The measurements of one load in one round.
 #[derive(Debug, Clone, Copy, Default)]
 struct Sample {
@@ -121,6 +127,7 @@ fn run_server(options: &DayOptions, program: &Path, number: usize) -> anyhow::Re
             members.push(Connection::open(endpoint).await?);
         }
         fill(&members, OBJECTS, OBJECT_BYTES).await?;
+        fill_first_segment(&members[0]).await?;
         let watch = spawn_local(watch(members[1].clone()));
         let all = RangeRequest {
             key: key(0),
@@ -135,14 +142,37 @@ fn run_server(options: &DayOptions, program: &Path, number: usize) -> anyhow::Re
             update_for(WARM_UP, rate, &members, &mut objects).await?;
             let system_calls = system_calls();
             let before = Counters::read(&pids, &options.dir)?;
-            let latencies = update_for(options.time, rate, &members, &mut objects).await?;
-            let per_second = Counters::read(&pids, &options.dir)?.rate_since(before, options.time);
+            let time = time_of_load(options, rate);
+            let latencies = update_for(time, rate, &members, &mut objects).await?;
+            let per_second = Counters::read(&pids, &options.dir)?.rate_since(before, time);
             let memory = Usage::total_of(&pids)?.unwrap_or_default();
             samples.push(Sample { per_second, system_calls, memory, ..Sample::of(latencies) });
         }
         ensure!(!watch.is_finished(), "the watch has ended: {:?}", watch.await);
         Ok(samples)
     })
+}
+
+fn time_of_load(options: &DayOptions, rate: u32) -> Duration {
+    options.time.max(Duration::from_secs(MIN_UPDATES.into()).checked_div(rate).unwrap_or_default())
+}
+
+/// Fills a segment of the log with updates whose guards fail, so that the store does not grow. A
+/// member that has run for a day is in a later segment, which it has prepared in another way.
+async fn fill_first_segment(member: &Connection) -> anyhow::Result<()> {
+    let outdated = KeyValue { key: key(0), ..KeyValue::default() };
+    let request = guarded_put(&outdated, value(0, OBJECT_BYTES));
+    let mut fillers = JoinSet::new();
+    for _ in 0..FILLERS {
+        let (member, request) = (member.clone(), request.clone());
+        fillers.spawn_local(async move {
+            for _ in 0..SEGMENT_BYTES / OBJECT_BYTES / FILLERS {
+                member.unary(&request).await?;
+            }
+            anyhow::Ok(())
+        });
+    }
+    fillers.join_all().await.into_iter().collect()
 }
 
 impl Sample {
@@ -199,14 +229,10 @@ async fn update_for(
     Ok(latencies)
 }
 
-async fn update(
-    member: Connection,
-    object: KeyValue,
-    value: Bytes,
-) -> anyhow::Result<(KeyValue, Duration)> {
+fn guarded_put(object: &KeyValue, value: Bytes) -> TxnRequest {
     let key = || object.key.clone();
     let branch = |request| vec![RequestOp { request: Some(request) }];
-    let request = TxnRequest {
+    TxnRequest {
         compare: vec![Compare {
             key: key(),
             target: CompareTarget::Mod.into(),
@@ -219,7 +245,15 @@ async fn update(
             ..Default::default()
         })),
         failure: branch(Request::RequestRange(RangeRequest { key: key(), ..Default::default() })),
-    };
+    }
+}
+
+async fn update(
+    member: Connection,
+    object: KeyValue,
+    value: Bytes,
+) -> anyhow::Result<(KeyValue, Duration)> {
+    let request = guarded_put(&object, value);
     let clock = RealClock::new();
     let reply = member.unary(&request).await?;
     let header = reply.header.filter(|_| reply.succeeded).context("an update has failed")?;
@@ -241,7 +275,8 @@ async fn run_floor(options: &DayOptions, rate: u32) -> anyhow::Result<Sample> {
     let before = Counters::read(&[pid], &options.dir)?;
     let mut ticks = interval(Duration::from_secs(1) / rate.max(1));
     let mut latencies = Vec::new();
-    for _ in 0..(options.time * rate).as_secs() {
+    let time = time_of_load(options, rate);
+    for _ in 0..(time * rate).as_secs() {
         ticks.tick().await;
         for log in &mut logs {
             let clock = RealClock::new();
@@ -250,6 +285,6 @@ async fn run_floor(options: &DayOptions, rate: u32) -> anyhow::Result<Sample> {
             latencies.push(clock.now());
         }
     }
-    let per_second = Counters::read(&[pid], &options.dir)?.rate_since(before, options.time);
+    let per_second = Counters::read(&[pid], &options.dir)?.rate_since(before, time);
     Ok(Sample { per_second, ..Sample::of(latencies) })
 }

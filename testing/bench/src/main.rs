@@ -38,10 +38,10 @@
 //! This program does not depend on how a server is implemented.
 //!
 //! Files in reading order: `options`, `arguments`, `grpc`, `requests`, `fill`, `auth`, `load`,
-//! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
-//! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
-//! `steady`, `scale`, `returning`, `calls`, `figures`, `large`, `learners`, `runaway`, `backups`,
-//! `console`, `limits`, `day`, `baseline`, `page`.
+//! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `machines`, `server`, `neighbours`,
+//! `compare`, `table`, `calls`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`,
+//! `catch_up`, `paced`, `steady`, `scale`, `returning`, `figures`, `large`, `learners`, `runaway`,
+//! `backups`, `console`, `limits`, `day`, `baseline`, `page`.
 
 mod arguments;
 mod auth;
@@ -65,6 +65,7 @@ mod lease_client;
 mod leases;
 mod limits;
 mod load;
+mod machines;
 mod neighbours;
 mod options;
 mod paced;

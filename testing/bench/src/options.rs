@@ -45,10 +45,11 @@ bench compare [options]      run loads on servers alternately and print a table
   --log PATH                 append each run's JSON line to this file
   --connections, --in-flight, --seconds, --warm-up, --value-size, --keys, --auth as above
 
-bench failover [options]     make the leader fail, print the times to the next write
+bench failover [options]     lose the leader while the followers get writes and reads; print how
+                             many fail, and the longest wait
   --pintle PATH, --etcd PATH, --members (3), --rounds (20), --dir as above
-  --loss kill|hang|cut       kill (SIGKILL) or suspend (SIGSTOP) its process, or hold back its
-                             traffic with the other members (kill)
+  --loss kill|hang|drop      kill (SIGKILL) or suspend (SIGSTOP) its process, or drop all its
+                             packets in a network namespace (kill)
 
 bench leases [options]       renew leases on one stream as etcd's Go client does, for one TTL before
                              and two after a leader change; print how many are lost
@@ -91,7 +92,7 @@ bench learners [options]     measure the leader of three voters with watchers at
 
 bench day [options]          measure three members at rest, and with 15 and 300 updates a second
   --pintle PATH, --etcd PATH, --baseline PATH, --tls, --rounds, --dir as for compare
-  --seconds S                duration of each load (20)
+  --seconds S                duration of each load, which has at least 600 updates if any (20)
 
 bench console [options]      time the tree and searches of the web console, and puts beside them
   --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady
@@ -458,8 +459,8 @@ pub(crate) enum LeaderFailure {
     Kill,
     /// The process is suspended, so its connections stay open.
     Hang,
-    /// The process runs, but its traffic with the other members is held back.
-    Cut,
+    /// The process runs, but all packets of its machine are dropped.
+    Drop,
 }
 
 /// Options of a failover comparison.

@@ -1,4 +1,4 @@
-//! A TCP relay that simulates the distance between members, and can cut one off.
+//! A TCP relay that simulates the distance between members.
 //!
 //! Data and the end of a connection are delayed by half of the round-trip time in each direction.
 //! The relay keeps reading while earlier data waits, so the delay does not limit the throughput.
@@ -18,7 +18,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// The limit of waiting chunks per direction, for a receiver that does not read.
@@ -27,46 +27,33 @@ const MAX_CHUNKS: usize = 16_384;
 /// A thread that relays connections until this handle is dropped.
 #[derive(Debug)]
 pub(crate) struct Relay {
-    addresses: Vec<SocketAddr>,
-    cut: watch::Sender<Option<SocketAddr>>,
     _stop: oneshot::Sender<()>,
 }
 
 /// A listener, and the address to which its connections are relayed.
 pub(crate) type Route = (std::net::TcpListener, SocketAddr);
 
-/// The advertised address of the member that is cut off.
-type Cut = watch::Receiver<Option<SocketAddr>>;
-
 impl Relay {
     pub(crate) fn start(routes: Vec<Route>, round_trip: Duration) -> io::Result<Relay> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (cut, mut addresses) = (watch::Sender::new(None), Vec::new());
         for (listener, target) in routes {
-            addresses.push(listener.local_addr()?);
             let _context = runtime.enter();
             listener.set_nonblocking(true)?;
             let listener = TcpListener::from_std(listener)?;
-            runtime.spawn(accept(listener, target, round_trip / 2, cut.subscribe()));
+            runtime.spawn(accept(listener, target, round_trip / 2));
         }
         let (stop, stopped) = oneshot::channel();
         std::thread::Builder::new()
             .name("relay".into())
             .spawn(move || runtime.block_on(stopped))?;
-        Ok(Relay { addresses, cut, _stop: stop })
-    }
-
-    /// Holds back the traffic of the member behind this route, or of none. Works without TLS only:
-    /// the headers `Host` and `X-PeerURLs` of its first request name both ends of a connection.
-    pub(crate) fn cut_off(&self, route: Option<usize>) {
-        self.cut.send_replace(route.map(|route| self.addresses[route]));
+        Ok(Relay { _stop: stop })
     }
 }
 
-async fn accept(listener: TcpListener, target: SocketAddr, delay: Duration, cut: Cut) {
+async fn accept(listener: TcpListener, target: SocketAddr, delay: Duration) {
     loop {
         match listener.accept().await {
-            Ok((incoming, _)) => drop(tokio::spawn(relay(incoming, target, delay, cut.clone()))),
+            Ok((incoming, _)) => drop(tokio::spawn(relay(incoming, target, delay))),
             Err(error) => {
                 eprintln!("bench: the relay to {target} cannot accept a connection: {error}");
                 tokio::time::sleep(Duration::from_secs(1)).await;
@@ -75,34 +62,18 @@ async fn accept(listener: TcpListener, target: SocketAddr, delay: Duration, cut:
     }
 }
 
-async fn relay(
-    mut incoming: TcpStream,
-    target: SocketAddr,
-    delay: Duration,
-    cut: Cut,
-) -> io::Result<()> {
+async fn relay(mut incoming: TcpStream, target: SocketAddr, delay: Duration) -> io::Result<()> {
     let mut outgoing = TcpStream::connect(target).await?;
     incoming.set_nodelay(true)?;
     outgoing.set_nodelay(true)?;
-    let mut head = [0; 1024];
-    let len = incoming.peek(&mut head).await?;
-    let head = String::from_utf8_lossy(&head[..len]);
     let ((from_client, to_client), (from_server, to_server)) = (incoming.split(), outgoing.split());
-    let (requests, responses) = tokio::join!(
-        copy(from_client, to_server, delay, &head, cut.clone()),
-        copy(from_server, to_client, delay, &head, cut)
-    );
+    let (requests, responses) =
+        tokio::join!(copy(from_client, to_server, delay), copy(from_server, to_client, delay));
     requests.and(responses)
 }
 
-/// Copies one direction of a connection, on which the client has sent `head` first.
-async fn copy(
-    mut from: ReadHalf<'_>,
-    mut to: WriteHalf<'_>,
-    delay: Duration,
-    head: &str,
-    mut cut: Cut,
-) -> io::Result<()> {
+/// Copies one direction of a connection.
+async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, delay: Duration) -> io::Result<()> {
     let timer = Timer::new()?;
     let (sender, mut chunks) = mpsc::channel(MAX_CHUNKS);
     let read = async {
@@ -116,12 +87,9 @@ async fn copy(
             }
         }
     };
-    let is_open =
-        |cut: &Option<SocketAddr>| cut.is_none_or(|it| !head.contains(&format!("{it}\r")));
     let write = async {
         while let Some((due, chunk)) = chunks.recv().await {
             timer.sleep_until(due).await?;
-            cut.wait_for(is_open).await.map_err(io::Error::other)?;
             if chunk.is_empty() {
                 break;
             }
@@ -192,19 +160,6 @@ mod tests {
             to.read_to_end(&mut received)?;
             assert!(received == data);
         }
-        Ok(())
-    }
-
-    #[test]
-    fn data_of_a_member_that_is_cut_off_arrives_afterwards() -> anyhow::Result<()> {
-        let (relay, mut client, server) = connect(Duration::ZERO)?;
-        relay.cut_off(Some(0));
-        client.write_all(format!("Host: {}\r\n", client.peer_addr()?).as_bytes())?;
-        server.set_read_timeout(Some(Duration::from_millis(100)))?;
-        assert!(server.peek(&mut [0]).is_err());
-        relay.cut_off(None);
-        server.set_read_timeout(None)?;
-        assert_eq!(server.peek(&mut [0])?, 1);
         Ok(())
     }
 

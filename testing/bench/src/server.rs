@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::LocalSet;
 
 use crate::grpc::Connection;
+use crate::machines::Machine;
 use crate::relay::{Relay, Route};
 
 /// A start with many keys can take minutes.
@@ -30,8 +31,8 @@ pub(crate) struct ServerFeatures {
     pub(crate) v2: bool,
     /// The round-trip time between members.
     pub(crate) delay: Duration,
-    /// A relay between members even without a delay.
-    pub(crate) relay: bool,
+    /// A network namespace for each member. It needs `machines::enter_own_network`.
+    pub(crate) has_machines: bool,
     /// Continuous backups of pintle, to [`backup_dir`].
     pub(crate) backups: bool,
     /// Snapshots for members of pintle that are behind, instead of the log on disk.
@@ -48,7 +49,7 @@ pub(crate) struct ServerFeatures {
 pub(crate) struct Server {
     members: Vec<Member>,
     directory: PathBuf,
-    relay: Option<Relay>,
+    _relay: Option<Relay>,
     /// The value of `--initial-cluster`.
     cluster: String,
 }
@@ -62,6 +63,7 @@ struct Member {
     log: PathBuf,
     endpoint: String,
     data_dir: PathBuf,
+    machine: Option<Machine>,
 }
 
 impl Server {
@@ -73,15 +75,19 @@ impl Server {
         members: usize,
         features: ServerFeatures,
     ) -> anyhow::Result<Server> {
-        let (configs, routes) = member_configs(members, features)?;
+        let machines = (0..members).filter(|_| features.has_machines);
+        let machines: Vec<_> =
+            machines.map(|at| Machine::new(number, at)).collect::<Result<_, _>>()?;
+        let (configs, routes) = member_configs(members, features, &machines)?;
         let relay =
             (!routes.is_empty()).then(|| Relay::start(routes, features.delay)).transpose()?;
         let directory = base.join(format!("bench-{}-{number}", std::process::id()));
         fs::create_dir_all(&directory).with_context(|| format!("make {}", directory.display()))?;
         let cluster = configs[0].cluster.clone();
-        let mut server = Server { members: Vec::new(), directory, relay, cluster };
+        let mut server = Server { members: Vec::new(), directory, _relay: relay, cluster };
+        let mut machines = machines.into_iter();
         for config in configs {
-            server.spawn_member(program, &config, &[])?;
+            server.spawn_member(program, &config, machines.next(), &[])?;
         }
         for at in 0..members {
             server.wait_until_ready(at).with_context(|| format!("start {}", program.display()))?;
@@ -93,15 +99,16 @@ impl Server {
         &mut self,
         program: &Path,
         config: &MemberConfig,
+        machine: Option<Machine>,
         more_arguments: &[String],
     ) -> anyhow::Result<()> {
         let log = self.directory.join(format!("{}.log", config.name));
         let endpoint = config.client.clone();
         let data_dir = self.directory.join(&config.name);
         let arguments = [&config.arguments(&data_dir), more_arguments].concat();
-        let child = spawn(program, &arguments, &log)?;
+        let child = spawn(machine.as_ref(), program, &arguments, &log)?;
         let program = program.to_owned();
-        self.members.push(Member { child, program, arguments, log, endpoint, data_dir });
+        self.members.push(Member { child, program, arguments, log, endpoint, data_dir, machine });
         Ok(())
     }
 
@@ -110,7 +117,7 @@ impl Server {
         &self,
         features: ServerFeatures,
     ) -> anyhow::Result<MemberConfig> {
-        let config = member_configs(1, features)?.0.remove(0);
+        let config = member_configs(1, features, &[])?.0.remove(0);
         let name = format!("new{}", self.members.len());
         let cluster = format!("{},{name}={}", self.cluster, config.peer);
         Ok(MemberConfig { name, cluster, ..config })
@@ -120,7 +127,7 @@ impl Server {
     pub(crate) fn start_new_member(&mut self, config: &MemberConfig) -> anyhow::Result<()> {
         self.cluster.clone_from(&config.cluster);
         let program = self.members[0].program.clone();
-        self.spawn_member(&program, config, &["--initial-cluster-state=existing".to_owned()])
+        self.spawn_member(&program, config, None, &["--initial-cluster-state=existing".to_owned()])
     }
 
     /// Kills the last member and deletes its data directory.
@@ -197,9 +204,8 @@ impl Server {
         Ok(own.iter().position(|id| same && *id == leaders[0]))
     }
 
-    /// Returns the relay between the members, whose routes are in their order.
-    pub(crate) fn relay(&self) -> anyhow::Result<&Relay> {
-        self.relay.as_ref().context("the members have no relay")
+    pub(crate) fn machine(&self, at: usize) -> anyhow::Result<&Machine> {
+        self.members[at].machine.as_ref().context("the members share one machine")
     }
 
     /// Kills a member.
@@ -212,16 +218,13 @@ impl Server {
 
     /// Restarts a killed member and waits until it responds.
     pub(crate) fn restart(&mut self, at: usize) -> anyhow::Result<()> {
-        let member = &mut self.members[at];
-        member.child = spawn(&member.program, &member.arguments, &member.log)?;
+        self.members[at].restart()?;
         self.wait_until_ready(at)
     }
 
     /// Restarts all members after they have ended, and waits until they respond.
     pub(crate) fn restart_all(&mut self) -> anyhow::Result<()> {
-        for member in &mut self.members {
-            member.child = spawn(&member.program, &member.arguments, &member.log)?;
-        }
+        self.members.iter_mut().try_for_each(Member::restart)?;
         (0..self.members.len()).try_for_each(|at| self.wait_until_ready(at))
     }
 
@@ -305,14 +308,25 @@ impl Drop for Server {
 }
 
 impl Member {
+    fn restart(&mut self) -> anyhow::Result<()> {
+        self.child = spawn(self.machine.as_ref(), &self.program, &self.arguments, &self.log)?;
+        Ok(())
+    }
+
     fn pid(&self) -> anyhow::Result<i32> {
         Ok(i32::try_from(self.child.id())?)
     }
 }
 
-fn spawn(program: &Path, arguments: &[String], log: &Path) -> anyhow::Result<Child> {
+fn spawn(
+    machine: Option<&Machine>,
+    program: &Path,
+    arguments: &[String],
+    log: &Path,
+) -> anyhow::Result<Child> {
     let log = File::options().create(true).append(true).open(log)?;
-    Command::new(program)
+    machine
+        .map_or_else(|| Command::new(program), |machine| machine.command(program))
         .args(arguments)
         // Environment variables of the caller must not configure the server.
         .env_clear()
@@ -365,18 +379,20 @@ pub(crate) struct MemberConfig {
 fn member_configs(
     members: usize,
     features: ServerFeatures,
+    machines: &[Machine],
 ) -> anyhow::Result<(Vec<MemberConfig>, Vec<Route>)> {
     let scheme = if features.tls { "https" } else { "http" };
-    let bind = || {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        anyhow::Ok((format!("{scheme}://{}", listener.local_addr()?), listener))
-    };
     // Ports stay reserved until all are chosen, so that none is chosen twice.
     let (mut member_configs, mut routes, mut reserved) = (Vec::new(), Vec::new(), Vec::new());
     for number in 0..members {
+        let host = machines.get(number).map_or("127.0.0.1", |machine| &machine.address);
+        let bind = || {
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            anyhow::Ok((format!("{scheme}://{host}:{}", listener.local_addr()?.port()), listener))
+        };
         let name = if members == 1 { "bench".to_owned() } else { format!("bench{number}") };
         let ((client, client_listener), (listen_peer, peer_listener)) = (bind()?, bind()?);
-        let peer = if features.delay.is_zero() && !features.relay {
+        let peer = if features.delay.is_zero() {
             listen_peer.clone()
         } else {
             let (url, listener) = bind()?;

@@ -141,6 +141,11 @@ impl Hosts {
         run_on(to, "nft", &format!("add rule ip e2e received ip saddr {} drop", address(from)))
     }
 
+    /// Drops all packets to a port of a member, which can still connect to the others.
+    pub fn close_port(&self, member: usize, port: u16) -> anyhow::Result<()> {
+        run_on(member, "nft", &format!("add rule ip e2e received tcp dport {port} drop"))
+    }
+
     /// Drops this percentage of the packets from one member to another, at random.
     pub fn drop_packets(&self, percent: u32, from: usize, to: usize) -> anyhow::Result<()> {
         let from = address(from);

@@ -11,8 +11,9 @@
 //! These writes can fail with an unknown result, as in etcd, and are never repeated:
 //!
 //! - The leader runs pintle 0.1.0, which ignores the fence.
-//! - The leader has no stream from this member. A member can be swapped for another program at any
-//!   moment, and only the request for a stream tells which one will read a message.
+//! - This member has no stream to the leader. A member can be swapped for another program at any
+//!   moment, and only the request for a stream tells which one will read a message. After the end
+//!   of a stream, writes wait for up to two heartbeats, which show that the leader is still alive.
 //! - This member has installed a snapshot, which may contain the write.
 //! - The proposal was lost, and the term has not changed.
 

@@ -75,6 +75,7 @@ impl RaftLoop {
             && !self.leader_check.is_confirmed
             && matches!(message.body, Body::Append { .. });
         if is_refused && self.is_reached() {
+            // After the loss, raft does not offer this member as a part of the quorum.
             let round =
                 self.leader_check.round.get_or_insert_with(|| self.context.request_ids.next());
             let _ = self.parts.raft.read_index(round_context(*round));

@@ -24,8 +24,8 @@ pub(super) struct PendingRequest {
     pub(super) term: u64,
     /// The time of the proposal.
     pub(super) since: Duration,
-    /// Whether its entry can only have that term, and this member will see it if it is committed.
-    pub(super) is_fenced: bool,
+    /// Whether it has a fence, and this member will see its entry if that is committed.
+    pub(super) may_repeat: bool,
 }
 
 /// A change of the members whose caller waits for the result.
@@ -130,8 +130,10 @@ impl Proposals {
     /// Handles the first entry of a term. Requests of earlier terms that are not applied by now are
     /// lost. Only one without a fence may still arrive, if the previous leader has forwarded it.
     pub(super) fn on_new_term(&mut self, term: u64, now: Duration) {
-        for (_, lost) in self.pending.extract_if(|_, it| it.is_fenced && it.term < term) {
-            let _ = lost.answer.send(Err(Error::NotExecuted));
+        let lost = self.pending.extract_if(|_, it| it.may_repeat && it.term < term);
+        // The callers start again in the order in which they are woken, and ids rise.
+        for request in lost.collect::<BTreeMap<_, _>>().into_values() {
+            let _ = request.answer.send(Err(Error::NotExecuted));
         }
         if !self.pending.is_empty() {
             self.give_up_at = Some(now + LATE_ENTRY_GRACE);
@@ -140,7 +142,7 @@ impl Proposals {
 
     /// Notes that the pending requests may be executed without this member's seeing their entries.
     pub(super) fn forbid_repetition(&mut self) {
-        self.pending.values_mut().for_each(|pending| pending.is_fenced = false);
+        self.pending.values_mut().for_each(|pending| pending.may_repeat = false);
     }
 
     pub(super) fn give_up_at(&self) -> Option<Duration> {

@@ -46,7 +46,7 @@ impl RaftLoop {
         let term = self.parts.raft.status().hard_state.term.0;
         match self.parts.raft.propose_conf_change(change) {
             Ok(()) => {
-                let pending = PendingRequest { answer, term, since: self.now, is_fenced: false };
+                let pending = PendingRequest { answer, term, since: self.now, may_repeat: false };
                 self.proposals.add_pending(id, pending);
             }
             // The caller may have gone away.
@@ -74,15 +74,15 @@ impl RaftLoop {
         }
         // An entry in an older format is decoded from the log, as on other members.
         let request = Some(request).filter(|request| !version_compat::has_v2_form(request));
-        let (payload, is_fenced) = (Payload { encoded, request }, route == Route::Fenced);
-        let proposed = match is_fenced {
+        let (payload, may_repeat) = (Payload { encoded, request }, route == Route::Fenced);
+        let proposed = match may_repeat {
             true => self.parts.raft.propose_fenced(payload),
             false => self.parts.raft.propose(payload),
         };
         match proposed {
             Ok(()) => {
                 if let Some(answer) = answer {
-                    let pending = PendingRequest { answer, term, since: self.now, is_fenced };
+                    let pending = PendingRequest { answer, term, since: self.now, may_repeat };
                     self.proposals.add_pending(id, pending);
                 }
             }

@@ -4,8 +4,9 @@
 //! One round confirms the leader for all reads that wait when it starts. Reads that arrive later
 //! share the next round, which need not wait for the end of the earlier ones.
 //!
-//! The guarantee: among three voters, a read takes little more than one round trip between members,
-//! at the leader and at a follower. No read relies on a clock.
+//! The guarantee: a read at the leader takes little more than one round trip between members. So
+//! does one at a follower among three voters, if its leader runs this version too. No read relies
+//! on a clock.
 
 use std::time::Duration;
 

@@ -1,17 +1,19 @@
 //! A follower asks the kernel of a silent leader whether its machine is still there.
 //!
-//! The guarantee: a leader whose kernel answers keeps the whole election timeout. One whose machine
-//! is gone is replaced after about a third of it.
+//! The guarantee: a leader whose kernel answers within a tenth of the election timeout keeps the
+//! whole timeout. One whose machine is gone is replaced after about a third of it.
 //!
 //! A slow process and a dead machine are equally silent, but only the first completes a TCP
 //! handshake (Leners et al., Falcon, SOSP 2011). Without an answer, the follower acts as if the
-//! connection had broken, see [`super::failover`]. Its pre-vote needs a majority that agrees, so one
-//! bad link changes nothing.
+//! connection had broken, see [`super::failover`]. Its pre-vote needs a majority that agrees, so
+//! one bad link changes nothing. It goes on asking meanwhile: after a pause of the whole network,
+//! TCP may deliver the pre-votes before it repeats the heartbeats.
 //!
-//! A leader whose network pauses for a third of the timeout is replaced too. That fails no write,
-//! because only a leader that checks the [fence](super::fence) is probed. One that runs etcd is
-//! never probed: it goes on renewing leases while it is cut off, so an earlier election could end a
-//! lock too early.
+//! A leader whose own link pauses for a third of the timeout is replaced too. So two kinds of leader
+//! are never probed:
+//!
+//! - pintle 0.1.0 has no [fence](super::fence), so such an election would fail writes.
+//! - etcd goes on renewing leases while it is cut off, so such an election could end a lock early.
 
 use std::time::Duration;
 
@@ -24,10 +26,17 @@ use crate::{OutgoingStream, Question};
 /// The probes of the leader's machine.
 #[derive(Debug, Default)]
 pub(super) struct MachineProbes {
-    /// The leader and the start of the probe in progress.
-    running: Option<(NodeId, Duration)>,
+    running: Option<Probe>,
     /// The time at which the last one has ended, or was left out.
     ended_at: Duration,
+}
+
+#[derive(Debug)]
+struct Probe {
+    leader: NodeId,
+    begun: Duration,
+    /// Whether the previous probe has had no answer, so that this member has forgotten the leader.
+    is_suspected: bool,
 }
 
 impl RaftLoop {
@@ -44,21 +53,37 @@ impl RaftLoop {
     pub(super) fn probe_machine_if_due(&mut self) {
         let is_due = self.next_machine_probe_at().is_some_and(|at| at <= self.now);
         let Some(leader) = self.leader().filter(|_| is_due) else { return };
-        let peers = &self.context.peers;
-        if peers.get().is_some_and(|it| it.stream_to(leader.get()) == OutgoingStream::ToPintle) {
-            self.machine_probes.running = Some((leader, self.now));
-            let wait = self.options.election_timeout / 10;
-            peers.ask(Question::Machine { member: leader.get(), wait });
+        let stream = self.context.peers.get().map(|peers| peers.stream_to(leader.get()));
+        if stream == Some(OutgoingStream::ToPintle) {
+            self.begin_machine_probe(leader, false);
         } else {
             self.machine_probes.ended_at = self.now;
         }
     }
 
+    fn begin_machine_probe(&mut self, leader: NodeId, is_suspected: bool) {
+        self.machine_probes.running = Some(Probe { leader, begun: self.now, is_suspected });
+        let wait = self.options.election_timeout / 10;
+        self.context.peers.ask(Question::Machine { member: leader.get(), wait });
+    }
+
     /// Takes the answer to [`Question::Machine`].
     pub(crate) fn note_machine_probe(&mut self, has_answered: bool) {
-        let Some((leader, begun)) = self.machine_probes.running.take() else { return };
+        let Some(Probe { leader, begun, is_suspected }) = self.machine_probes.running.take() else {
+            return;
+        };
         self.machine_probes.ended_at = self.now;
-        if !has_answered && self.catch_up.contact_at() < begun && self.leader() == Some(leader) {
+        if self.catch_up.contact_at() >= begun {
+            return;
+        }
+        if has_answered {
+            if is_suspected {
+                self.on_connected(leader);
+            }
+            return;
+        }
+        let is_new_suspicion = self.leader() == Some(leader);
+        if is_new_suspicion {
             tracing::warn!(
                 "local-member-id" = %MemberId(self.context.member_id),
                 "leader-member-id" = %MemberId(leader.get()),
@@ -66,6 +91,9 @@ impl RaftLoop {
                 "the machine of the leader does not answer; asking the other members for an election"
             );
             self.on_disconnected(leader);
+        }
+        if (is_suspected || is_new_suspicion) && !self.has_had_no_contact_for(1) {
+            self.begin_machine_probe(leader, true);
         }
     }
 }

@@ -80,7 +80,11 @@ impl RaftLoop {
             }
             LeaderAction::Wait { member, reason, obstacle } => tracing::warn!(
                 "transferee-member-id" = %MemberId(member),
-                reason = if reason == Reason::Priority { "--leader-priority" } else { "slow disk" },
+                reason = match reason {
+                    Reason::Priority => "--leader-priority",
+                    Reason::Unreachable => "the other members cannot connect to this one",
+                    Reason::StalledLog(_) | Reason::SlowLog(_) | Reason::StalledDisk => "slow disk",
+                },
                 %obstacle,
                 "not transferring leadership, because the best successor is not fit to lead"
             ),

@@ -7,7 +7,7 @@
 //! | the member stops, or is removed | | the best one that is connected |
 //! | the log is slow | a quorum of the others is four times as quick | one that may lead |
 //! | another file is stalled | a quorum of the others has healthy disks | one that may lead |
-//! | the peer port is closed | most other voters lack its streams | one that they all reach |
+//! | the peer port is closed | most other voters cannot connect | one that they all reach |
 //! | `--leader-priority` | no obstacle for ten seconds | one with a higher priority |
 //!
 //! The guarantee: the last four transfers never go to a member that has a `CORRUPT` alarm, is
@@ -37,7 +37,9 @@ use std::time::Duration;
 
 use super::peers::KnownMember;
 use super::slow_log::{Finding, LogPositions, SlowSync, SyncComparison};
-use super::successor::{Candidate, Obstacle, Requirements, choose_successor, obstacle_of_links};
+use super::successor::{
+    Candidate, Obstacle, Requirements, choose_successor, is_reached_by_voters, obstacle_of_links,
+};
 use super::{CHECK_INTERVAL, DiskState, Supervisor, TRANSFER_PAUSE};
 use crate::quorum::quorum;
 
@@ -210,10 +212,16 @@ impl Supervisor {
         let previous = self.last_check.replace((now, seen.commit));
         self.needed_index = previous.map_or(0, |(_, commit)| commit);
         let mut candidates = self.candidates(&others, self.needed_index, now, seen);
+        for candidate in &mut candidates {
+            // Such a leader would hand over again.
+            if is_reached_by_voters(candidate.id, &others, &self.peers, now) == Some(false) {
+                candidate.add(Obstacle::MayBeUnreachable);
+            }
+        }
         self.peers.note_readiness(&candidates, now);
 
         let own_priority = Some(self.settings.priority);
-        let is_unreachable = self.is_unreachable(&others);
+        let is_unreachable = is_unreachable_for(self.settings.election_timeout, &others);
         let may_hand_over = seen.disk != DiskState::Healthy
             || is_unreachable
             || candidates.iter().any(|candidate| {
@@ -232,16 +240,6 @@ impl Supervisor {
         actions
     }
 
-    /// Returns whether a majority of the other voters has run for an election timeout without a
-    /// stream from this leader.
-    fn is_unreachable(&self, others: &[KnownMember]) -> bool {
-        let timeout = self.settings.election_timeout;
-        let voters = others.iter().filter(|member| member.is_voter);
-        let lacks_stream =
-            |it: &&KnownMember| it.connected_for >= Some(timeout) && it.lacks_stream_for >= timeout;
-        voters.clone().filter(lacks_stream).count() >= quorum(voters.count())
-    }
-
     /// Returns the transfer to the best of the members that all running voters report to reach.
     fn hand_over_to_reachable(
         &mut self,
@@ -249,17 +247,22 @@ impl Supervisor {
         others: &[KnownMember],
         now: Duration,
     ) -> Option<LeaderAction> {
-        let reaches = |voter: u64, id: u64| {
-            let report = self.peers.recent_report(voter, now);
-            voter == id || report.is_some_and(|it| it.is_known_to_reach(id))
-        };
-        candidates.retain(|Candidate { id, obstacle, connected_for, .. }| {
-            connected_for.is_some()
-                && obstacle.is_none_or(|obstacle| !obstacle.forbids_transfer())
-                && connected_voters(others).all(|voter| reaches(voter, *id))
-                && !self.peers.was_chosen_within(TRANSFER_PAUSE, *id, now)
-        });
-        choose_successor(candidates).map(|best| self.transfer(best.id, Reason::Unreachable, now))
+        for candidate in &mut candidates {
+            if is_reached_by_voters(candidate.id, others, &self.peers, now) != Some(true) {
+                candidate.add(Obstacle::MayBeUnreachable);
+            }
+            if self.peers.was_chosen_within(TRANSFER_PAUSE, candidate.id, now) {
+                candidate.add(Obstacle::TriedRecently);
+            }
+        }
+        let best = choose_successor(candidates)?;
+        let has_had_reports =
+            is_unreachable_for(self.settings.election_timeout + CHECK_INTERVAL * 3, others);
+        match best.obstacle.filter(|obstacle| *obstacle >= Obstacle::Declines) {
+            None => Some(self.transfer(best.id, Reason::Unreachable, now)),
+            Some(_) if !has_had_reports => None,
+            Some(obstacle) => self.wait(best.id, Reason::Unreachable, obstacle, now),
+        }
     }
 
     /// Returns the transfer to the best of the members of higher priority, if one is ready.
@@ -319,6 +322,15 @@ fn others_of(leader: u64, seen: &LeaderObservations<'_>) -> Vec<KnownMember> {
     let mut members = (seen.members)();
     members.retain(|member| member.id != leader);
     members
+}
+
+/// Returns whether a majority of the other voters has not been able to connect to the leader for
+/// this long. Those that are down count too, but one of them must have been running.
+fn is_unreachable_for(time: Duration, others: &[KnownMember]) -> bool {
+    let voters = others.iter().filter(|member| member.is_voter);
+    let mut lacking = voters.clone().filter(|voter| voter.lacks_stream_for >= time);
+    lacking.clone().count() >= quorum(voters.count())
+        && lacking.any(|voter| voter.connected_for >= Some(time))
 }
 
 fn connected_voters(members: &[KnownMember]) -> impl Iterator<Item = u64> {

@@ -30,12 +30,6 @@ pub struct PeerReport {
     pub backup_histories: BTreeMap<String, u64>,
 }
 
-impl PeerReport {
-    pub(super) fn is_known_to_reach(&self, id: u64) -> bool {
-        self.reaches.as_ref().is_some_and(|ids| ids.contains(&id)) && !self.silent.contains(&id)
-    }
-}
-
 /// A member as this one sees it, without asking it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KnownMember {
@@ -45,7 +39,7 @@ pub(crate) struct KnownMember {
     pub(crate) is_corrupt: bool,
     /// `None` if it is not connected.
     pub(crate) connected_for: Option<Duration>,
-    /// The time for which it has had no stream from this member; zero if it has one.
+    /// The time for which it has not been connected to this member's peer URLs; zero if it is.
     pub(crate) lacks_stream_for: Duration,
     /// The last log index that it has acknowledged to this leader.
     pub(crate) matched: u64,

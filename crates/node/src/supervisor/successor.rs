@@ -27,6 +27,8 @@ pub(crate) enum Obstacle {
     TriedRecently,
     #[error("it would need a quorum of members that report a healthy disk")]
     NoHealthyQuorum,
+    #[error("not all running voters report that they reach it")]
+    MayBeUnreachable,
     #[error("it does not reach the member {}", MemberId(*.0))]
     MissesVoter(u64),
     #[error("its log is behind")]
@@ -125,6 +127,27 @@ pub(super) fn obstacle_of_links(
     }
     let misses_running_voter = voters.any(|it| it.connected_for.is_some() && !is_linked(it.id));
     misses_running_voter.then_some(Obstacle::DoubtfulLink)
+}
+
+/// Returns whether all running voters among the `others` of a leader can connect to a member.
+/// `None` if none denies that, but one does not say.
+pub(super) fn is_reached_by_voters(
+    id: u64,
+    others: &[KnownMember],
+    table: &PeerTable,
+    now: Duration,
+) -> Option<bool> {
+    let voters =
+        others.iter().filter(|it| it.is_voter && it.connected_for.is_some() && it.id != id);
+    let says = |voter: &KnownMember| {
+        Some(table.recent_report(voter.id, now)?.reaches.as_ref()?.contains(&id))
+    };
+    let answers: Vec<_> = voters.map(says).collect();
+    if answers.contains(&Some(false)) {
+        Some(false)
+    } else {
+        (!answers.contains(&None)).then_some(true)
+    }
 }
 
 /// Returns the connected candidate with the least obstacle. Among equal ones it takes the highest

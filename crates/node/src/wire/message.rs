@@ -222,3 +222,31 @@ fn snapshot_from_pb(message: raftpb::Message) -> Result<Snapshot<Payload>, Strin
     let data = Payload::from(snapshot.data.unwrap_or_default());
     Ok(Snapshot { meta: SnapshotMeta { id, conf_state }, data })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_follower_that_asks_confirms_the_leader() {
+        let [follower, leader] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let context = || Payload::from(Bytes::from_static(b"12345678"));
+        let message = |body| Message { from: follower, to: leader, term: Term::ZERO, body };
+        let read = |sender_confirms| Body::ReadIndex { context: context(), sender_confirms };
+        let response = |heartbeat_commit| Body::ReadIndexResp {
+            index: LogIndex(9),
+            context: context(),
+            heartbeat_commit,
+        };
+        for body in [read(false), read(true), response(None), response(Some(LogIndex::ZERO))] {
+            let decoded = message_from_pb(message_to_pb(message(body.clone())));
+            assert_eq!(decoded, Ok(Some(message(body))));
+        }
+        // etcd writes the fields that it does not set as zeros.
+        let plain = message_to_pb(message(response(None)));
+        let of_etcd = raftpb::Message { reject_hint: Some(0), commit: Some(0), ..plain };
+        assert_eq!(message_from_pb(of_etcd).unwrap().unwrap().body, response(None));
+        let forwarded = raftpb::Message { from: Some(3), ..message_to_pb(message(read(true))) };
+        assert_eq!(message_from_pb(forwarded).unwrap().unwrap().body, read(false));
+    }
+}

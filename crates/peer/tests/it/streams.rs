@@ -3,7 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use pintle_node::{Bootstrap, PeerTransport as _};
+use pintle_node::{Bootstrap, OutgoingStream, PeerTransport as _};
 use pintle_proto::Message as _;
 use pintle_proto::raftpb::{Entry, Message, MessageType};
 use pintle_testkit::TempDir;
@@ -394,6 +394,40 @@ fn a_proposal_is_not_posted_again_after_its_connection_has_broken() {
     }
     forward("last".to_owned());
     (0..10).for_each(|round| assert_eq!(count_posts(&format!("unanswered {round}")), 1));
+}
+
+#[test]
+fn a_proposal_with_a_fence_goes_only_to_a_stream_whose_reader_checks_it() {
+    let cluster = FakeCluster::new();
+    let (fake, id, transport) = (&cluster.fakes[0], cluster.ids[0], cluster.member.transport());
+    wait_until("a stream", || fake.has_stream("message"));
+    let send_both = || {
+        let r#type = Some(MessageType::MsgProp as i32);
+        let proposal = |term| Message { r#type, to: Some(id), term, ..Message::default() };
+        transport.send(&mut vec![proposal(Some(5)), proposal(None)]);
+    };
+    let proposal_terms = |messages: Vec<Message>| -> Vec<u64> {
+        let proposals = messages.iter().filter(|it| it.r#type() == MessageType::MsgProp);
+        proposals.map(Message::term).collect()
+    };
+    send_both();
+    wait_until("a post", || !proposal_terms(fake.posted_messages()).is_empty());
+    let (process, fence) = (("X-Pintle-Process", "7"), ("X-Pintle-Fence", "1"));
+    for (headers, kind, expected) in [
+        (&[][..], OutgoingStream::ToEtcd, &[5, 0][..]),
+        (&[process], OutgoingStream::WithoutFence, &[0]),
+        (&[process, fence], OutgoingStream::ToPintle, &[5, 0]),
+    ] {
+        let mut stream = StreamClient::dial_with(&cluster.member, "message", id, headers);
+        assert_eq!(transport.stream_to(id), kind);
+        send_both();
+        let mut terms = Vec::new();
+        while terms.last() != Some(&0) {
+            terms.extend(proposal_terms(stream.messages()));
+        }
+        assert_eq!(terms, expected, "{kind:?}");
+    }
+    assert_eq!(proposal_terms(fake.posted_messages()), [0]);
 }
 
 #[test]

@@ -82,7 +82,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             queued.append(entries);
             return Ok(());
         }
-        let term = if message.body.has_no_term() { message.term } else { self.term };
+        let term = if message.body.lacks_sender_term() { message.term } else { self.term };
         self.queue_message(Message { to: leader, term, ..message });
         Ok(())
     }

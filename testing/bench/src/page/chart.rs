@@ -34,9 +34,9 @@ const PANELS: [Panel; 3] = [
         text: |megabytes| with_commas(megabytes.round() as u64) + " MB",
     },
     Panel {
-        title: "Time until writes resume",
-        subtitle: "after the leader's process dies",
-        label: "killed",
+        title: "Longest wait of a request",
+        subtitle: "when the leader's machine vanishes",
+        label: "unplugged",
         column: "p50 ms",
         text: |ms| with_commas(ms.round() as u64) + " ms",
     },

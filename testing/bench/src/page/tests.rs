@@ -22,13 +22,13 @@ bench day --pintle $PINTLE --etcd $ETCD
 ## Failover
 
 ```
-bench failover --pintle $PINTLE --etcd $ETCD  # killed
+bench failover --pintle $PINTLE --etcd $ETCD  # unplugged
 bench failover --pintle $PINTLE --etcd $ETCD --loss hang  # suspended
 ```
 
 | the leader is | p50 ms | etcd |
 |---|--:|--:|
-| killed | | |
+| unplugged | | |
 | suspended | | |
 
 ## Load
@@ -129,7 +129,7 @@ fn only_figures_change_and_losses_are_bold() {
     let expected = PAGE
         .replace("nothing yet", "A")
         .replace("| 7 | 7 | 7 | 7 |", "| 50.0 | 200 | **150** | 100 |")
-        .replace("| killed | | |", "| killed | 2 | 1,068 |")
+        .replace("| unplugged | | |", "| unplugged | 2 | 1,068 |")
         .replace("| suspended | | |", "| suspended | 1,040 | 1,000 |")
         .replace("| put | | | | |", "| put | 1,002,003 | 90.5 | 0.70 | 15.9 |")
         .replace("| get | | | | |", "| get | **900** | 1,000 | - | 1.00 |");
@@ -165,10 +165,10 @@ fn a_page_never_has_figures_of_two_builds() {
     page.update("A", None, "").expect("all commands succeed");
     page.update("A", Some("load"), "").expect("the command succeeds");
     assert_eq!(page.commands(), ["compare"]);
-    assert!(page.read("page.md").contains("| killed | 2 | 1,068 |"));
+    assert!(page.read("page.md").contains("| unplugged | 2 | 1,068 |"));
     page.update("B", Some("load"), "").expect("the command succeeds");
     let text = page.read("page.md");
-    assert!(text.contains("| killed | | |") && text.contains("1,002,003"), "{text}");
+    assert!(text.contains("| unplugged | | |") && text.contains("1,002,003"), "{text}");
 }
 
 #[test]
@@ -190,8 +190,8 @@ fn mistakes_are_reported_before_anything_is_run_or_changed() {
 fn labels_must_select_exactly_one_figure() {
     for (old, new, message) in [
         ("| get |", "| got |", "0 figures of pintle for [\"got\", \"one\", \"requests/s\"]"),
-        ("# suspended", "# killed", "2 figures of pintle for [\"killed\", \"p50 ms\"]"),
-        ("killed", "dead", "the chart needs a row \"killed\""),
+        ("# suspended", "# unplugged", "2 figures of pintle for [\"unplugged\", \"p50 ms\"]"),
+        ("unplugged", "dead", "the chart needs a row \"unplugged\""),
     ] {
         let page = Scratch::new("labels", &PAGE.replace(old, new));
         let error = page.update("A", None, "").expect_err(message).to_string();

@@ -10,6 +10,7 @@ mod damage;
 mod diagnosis;
 pub(crate) mod discovery;
 mod etcdctl;
+mod exactly_once;
 mod failover;
 mod faults;
 mod first_vote;

@@ -34,6 +34,8 @@ enum Health {
     RemoteLearner,
     /// It connects to the others, but they cannot connect to it.
     ClosedPort,
+    /// The same, but the leader can.
+    AdmitsOnlyLeader,
 }
 
 struct Model {
@@ -142,7 +144,7 @@ impl Model {
     fn report(&self, at: usize) -> Option<PeerReport> {
         let is_reached = |id: &u64| match (self.health[at], self.health[*id as usize - 1]) {
             (Health::HalfCutOff, _) | (_, Health::RemoteLearner) => *id == self.leader as u64 + 1,
-            (_, Health::Disconnected | Health::ClosedPort) => false,
+            (_, Health::Disconnected | Health::ClosedPort | Health::AdmitsOnlyLeader) => false,
             _ => true,
         };
         let is_silent = |id: &u64| match self.health[at] {
@@ -300,15 +302,16 @@ fn a_flapping_favourite_causes_one_transfer_a_minute() {
 
 #[test]
 fn a_leader_with_a_closed_port_tries_each_member_that_all_reach_once_a_minute() {
-    use Health::{ClosedPort, Corrupt, Deaf, Disconnected, Well};
-    let cases: [(&[Health], &[usize]); 6] = [
+    use Health::{ClosedPort, Corrupt, Disconnected, HalfCutOff, Hung, Well};
+    let cases: [(&[Health], &[usize]); 7] = [
         (&[ClosedPort, Well, Well], &[2, 1]),
         (&[ClosedPort, Well, Corrupt], &[1]),
-        (&[ClosedPort, Well, Deaf], &[2]),
+        (&[ClosedPort, Well, Disconnected], &[1]),
         (&[ClosedPort, Well, Well, Well, Disconnected], &[3, 2, 1]),
-        // One voter is no majority of the others, and those that are down say nothing.
-        (&[ClosedPort, Well, Disconnected], &[]),
-        (&[Well, Disconnected, Disconnected, Well, Well], &[]),
+        (&[ClosedPort, Well, HalfCutOff], &[]),
+        (&[ClosedPort, Hung, Hung], &[]),
+        // Voters that are down are no evidence by themselves.
+        (&[Well, Disconnected, Disconnected, Disconnected, Well], &[]),
     ];
     for (health, expected) in cases {
         let mut model = Model::new(&vec![0; health.len()], 0);
@@ -324,9 +327,11 @@ fn a_leader_with_a_closed_port_tries_each_member_that_all_reach_once_a_minute() 
 #[test]
 fn a_favourite_with_a_closed_port_does_not_get_the_leadership() {
     let mut model = Model::new(&[0, 0, 9], 0);
-    model.health[2] = Health::ClosedPort;
-    model.run(200);
-    assert_eq!(model.transfers, []);
+    for health in [Health::ClosedPort, Health::AdmitsOnlyLeader] {
+        model.health[2] = health;
+        model.run(200);
+        assert_eq!(model.transfers, []);
+    }
 }
 
 #[test]

@@ -9,7 +9,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use pintle_e2e::{Cluster, Server, TempDir};
-use pintle_proto::etcdserverpb::PutRequest;
+use pintle_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseTimeToLiveRequest, MoveLeaderRequest, PutRequest,
+};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 use super::FLAGS;
@@ -54,6 +56,28 @@ fn a_leader_cut_off_in_one_or_both_directions_is_replaced() {
         load.finish(&cluster).check("a leader is cut off in one or both directions");
         cluster.check_equal_hashes().unwrap();
     }
+}
+
+#[test]
+#[ignore = "needs network namespaces"]
+fn a_leader_with_a_closed_peer_port_hands_over() {
+    let pintle = Server::pintle();
+    let test = "cluster::hosts::a_leader_with_a_closed_peer_port_hands_over";
+    if !pintle_e2e::rerun_in_namespaces(test, &pintle) {
+        return;
+    }
+    let mut cluster = Cluster::start_on_hosts("hosts-port", &[&pintle; 3], &[]).unwrap();
+    cluster.stop(2).unwrap();
+    cluster.hosts().unwrap().close_port(2, cluster.member(2).peer_address().port()).unwrap();
+    cluster.restart(2).unwrap();
+    cluster.call_until_ok(0, &LeaseGrantRequest { id: 1, ttl: 60 }).unwrap();
+    let transfer = MoveLeaderRequest { target_id: cluster.id(2).unwrap() };
+    cluster.call_until_ok(cluster.wait_for_leader().unwrap(), &transfer).unwrap();
+    // Like a renewal, this call needs a connection to the leader.
+    let remaining = cluster.call_until_ok(0, &LeaseTimeToLiveRequest { id: 1, keys: false });
+    assert!(remaining.unwrap().ttl > 0);
+    assert_ne!(cluster.wait_for_leader().unwrap(), 2);
+    assert!(cluster.member(2).log().contains("the other members cannot connect to this one"));
 }
 
 #[test]
