@@ -70,7 +70,8 @@ impl HostClock {
 
     /// Returns the simulated time at which it will show `local_time`.
     pub(super) fn simulated_time_at(&self, local_time: Duration) -> Duration {
-        let ahead = local_time.saturating_sub(self.shown).as_micros() as u64;
+        // The clock shows whole microseconds.
+        let ahead = local_time.saturating_sub(self.shown).as_nanos().div_ceil(1000) as u64;
         self.since + Duration::from_micros((ahead * 1000).div_ceil(self.permille))
     }
 
