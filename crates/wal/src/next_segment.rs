@@ -4,6 +4,7 @@
 //! it up, so that the db file can be compacted, and reserves none until a cut finds room again.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -18,7 +19,9 @@ pub(crate) const ON_DEMAND_NAME: &str = "1.tmp";
 
 /// The number of zeros written per sync. It is small so that syncs of the log do not wait long
 /// behind them.
-const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
+/// The number of zeros per write. On ext4, larger writes make each later sync of those pages slower.
+const PIECE_BYTES: usize = 32 << 10;
 
 /// A disk counts as full if it has no room for this many segments: the tail and the next one.
 const RESERVED_SEGMENTS: u64 = 2;
@@ -161,20 +164,17 @@ impl NextSegmentJob {
     /// Returns `None` if the log was closed in the meantime.
     fn create(&self) -> Result<Option<EmptySegment>, Error> {
         let file = preallocate(&*self.disk, &self.path, self.segment_bytes)?;
-        let zeros = vec![0; CHUNK_BYTES];
         let mut offset = 0;
         while offset < self.zeroed_to {
             if matches!(*lock(&self.slot), Slot::Closed) {
                 return Ok(None);
             }
-            let chunk = (self.zeroed_to - offset).min(CHUNK_BYTES as u64) as usize;
-            let written =
-                file.write_all_at(&zeros[..chunk], offset).and_then(|()| file.sync_data());
-            if let Err(source) = written {
+            let end = self.zeroed_to.min(offset + CHUNK_BYTES);
+            if let Err(source) = write_zeros(&*file, offset..end) {
                 let _ = pintle_env::remove_file(&*self.disk, &self.path);
                 return Err(Error::io("write", &self.path)(source));
             }
-            offset += chunk as u64;
+            offset = end;
         }
         let path = self.path.clone();
         Ok(Some(EmptySegment { file, path, zeroed_to: self.zeroed_to }))
@@ -188,6 +188,16 @@ impl Drop for NextSegmentJob {
             *slot = Slot::Empty;
         }
     }
+}
+
+/// Writes zeros and syncs them.
+fn write_zeros(file: &dyn File, range: Range<u64>) -> io::Result<()> {
+    let zeros = vec![0; PIECE_BYTES];
+    for offset in range.clone().step_by(PIECE_BYTES) {
+        let len = (range.end - offset).min(PIECE_BYTES as u64) as usize;
+        file.write_all_at(&zeros[..len], offset)?;
+    }
+    file.sync_data()
 }
 
 /// Creates an empty, locked file with preallocated space. The lock also prevents a job of a closed
