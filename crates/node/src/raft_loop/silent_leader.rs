@@ -6,11 +6,10 @@
 //! A slow process and a dead machine are equally silent, but only the first completes a TCP
 //! handshake (Leners et al., Falcon, SOSP 2011). Without an answer, the follower acts as if the
 //! connection had broken, see [`super::failover`]. Its pre-vote needs a majority that agrees, so
-//! one bad link changes nothing. It goes on asking meanwhile: after a pause of the whole network,
-//! TCP may deliver the pre-votes before it repeats the heartbeats.
+//! one bad link changes nothing.
 //!
-//! A leader whose own link pauses for a third of the timeout is replaced too. So two kinds of leader
-//! are never probed:
+//! No detector can tell a network that pauses for that time from a machine that is gone, so such a
+//! pause causes an election too. For this reason, two kinds of leader are never probed:
 //!
 //! - pintle 0.1.0 has no [fence](super::fence), so such an election would fail writes.
 //! - etcd goes on renewing leases while it is cut off, so such an election could end a lock early.
@@ -26,17 +25,10 @@ use crate::{OutgoingStream, Question};
 /// The probes of the leader's machine.
 #[derive(Debug, Default)]
 pub(super) struct MachineProbes {
-    running: Option<Probe>,
+    /// The leader and the start of the probe in progress.
+    running: Option<(NodeId, Duration)>,
     /// The time at which the last one has ended, or was left out.
     ended_at: Duration,
-}
-
-#[derive(Debug)]
-struct Probe {
-    leader: NodeId,
-    begun: Duration,
-    /// Whether the previous probe has had no answer, so that this member has forgotten the leader.
-    is_suspected: bool,
 }
 
 impl RaftLoop {
@@ -53,37 +45,21 @@ impl RaftLoop {
     pub(super) fn probe_machine_if_due(&mut self) {
         let is_due = self.next_machine_probe_at().is_some_and(|at| at <= self.now);
         let Some(leader) = self.leader().filter(|_| is_due) else { return };
-        let stream = self.context.peers.get().map(|peers| peers.stream_to(leader.get()));
-        if stream == Some(OutgoingStream::ToPintle) {
-            self.begin_machine_probe(leader, false);
+        let peers = &self.context.peers;
+        if peers.get().is_some_and(|it| it.stream_to(leader.get()) == OutgoingStream::ToPintle) {
+            self.machine_probes.running = Some((leader, self.now));
+            let wait = self.options.election_timeout / 10;
+            peers.ask(Question::Machine { member: leader.get(), wait });
         } else {
             self.machine_probes.ended_at = self.now;
         }
     }
 
-    fn begin_machine_probe(&mut self, leader: NodeId, is_suspected: bool) {
-        self.machine_probes.running = Some(Probe { leader, begun: self.now, is_suspected });
-        let wait = self.options.election_timeout / 10;
-        self.context.peers.ask(Question::Machine { member: leader.get(), wait });
-    }
-
     /// Takes the answer to [`Question::Machine`].
     pub(crate) fn note_machine_probe(&mut self, has_answered: bool) {
-        let Some(Probe { leader, begun, is_suspected }) = self.machine_probes.running.take() else {
-            return;
-        };
+        let Some((leader, begun)) = self.machine_probes.running.take() else { return };
         self.machine_probes.ended_at = self.now;
-        if self.catch_up.contact_at() >= begun {
-            return;
-        }
-        if has_answered {
-            if is_suspected {
-                self.on_connected(leader);
-            }
-            return;
-        }
-        let is_new_suspicion = self.leader() == Some(leader);
-        if is_new_suspicion {
+        if !has_answered && self.catch_up.contact_at() < begun && self.leader() == Some(leader) {
             tracing::warn!(
                 "local-member-id" = %MemberId(self.context.member_id),
                 "leader-member-id" = %MemberId(leader.get()),
@@ -91,9 +67,6 @@ impl RaftLoop {
                 "the machine of the leader does not answer; asking the other members for an election"
             );
             self.on_disconnected(leader);
-        }
-        if (is_suspected || is_new_suspicion) && !self.has_had_no_contact_for(1) {
-            self.begin_machine_probe(leader, true);
         }
     }
 }

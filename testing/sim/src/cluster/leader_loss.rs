@@ -7,7 +7,7 @@ use pintle_node::Error;
 use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use super::event_queue::HostIndex;
-use super::{Case, Cluster, ClusterPlan, Scenario};
+use super::{Cluster, ClusterPlan, Scenario};
 use crate::violation::{CheckResult, Checker, ensure};
 
 /// The time between two requests at one member.
@@ -92,26 +92,6 @@ pub(super) fn lose_leader(seed: u64, loss: Loss) -> CheckResult {
     })?;
     let executed = cluster.committed_state.model.revision() - revision;
     ensure(executed == puts, Checker::Log, || format!("{executed} of {puts} puts were executed"))
-}
-
-/// All packets are dropped until the followers suspect the leader. When its kernel answers again,
-/// they must follow it, although its messages are still missing.
-pub(super) fn pause_network(seed: u64) -> CheckResult {
-    let mut cluster = start_cluster(seed, 3, 100_000)?;
-    let (leader, led) = (cluster.leader().expect("there is a leader"), cluster.stable_leader());
-    let followers = [(leader + 1) % 3, (leader + 2) % 3];
-    (0..3).for_each(|host| cluster.cut_both(host, (host + 1) % 3));
-    cluster.pause_host(leader, Duration::from_millis(900));
-    cluster.run_until(cluster.now() + Duration::from_millis(450))?;
-    ensure(cluster.report.cases.of(Case::SilentMachine) >= 2, Checker::Stable, || {
-        "the leader is not suspected".to_owned()
-    })?;
-    cluster.network.restore_links();
-    cluster.cut_both(followers[0], followers[1]);
-    cluster.run_until(cluster.now() + Duration::from_millis(250))?;
-    cluster.network.restore_links();
-    cluster.run_until(cluster.now() + Duration::from_secs(3))?;
-    ensure(cluster.stable_leader() == led, Checker::Stable, || "there was an election".to_owned())
 }
 
 /// A follower's write is committed without it, and reaches it inside the snapshot of a new leader.

@@ -31,8 +31,6 @@ pub enum Script {
     LateFounder,
     /// The leader is lost during a steady stream of writes and reads, of which none may fail.
     LostLeader(Loss),
-    /// The whole network pauses for longer than the followers wait for the leader's machine.
-    NetworkPause,
     /// A follower gets its own write inside a snapshot, and then an entry of a later term.
     WriteInsideSnapshot,
 }
@@ -47,7 +45,6 @@ pub fn run_script(seed: u64, script: Script) -> Result<(), Violation> {
         Script::WipedUnknownFounder => founders::wipe_founder(seed, false),
         Script::LateFounder => founders::start_late_founder(seed),
         Script::LostLeader(loss) => leader_loss::lose_leader(seed, loss),
-        Script::NetworkPause => leader_loss::pause_network(seed),
         Script::WriteInsideSnapshot => leader_loss::hide_write_in_snapshot(seed),
     };
     done.map_err(|(checker, what)| Violation { seed, action: 0, checker, what })

@@ -161,11 +161,6 @@ fn the_loss_of_the_leader_fails_no_request_and_repeats_no_write() {
 }
 
 #[test]
-fn a_suspected_leader_stays_if_its_machine_answers_before_the_election() {
-    run_all(seeds(6), |seed| run_script(seed, Script::NetworkPause));
-}
-
-#[test]
 fn a_write_that_may_be_inside_a_snapshot_is_not_repeated() {
     run_all(seeds(6), |seed| run_script(seed, Script::WriteInsideSnapshot));
 }
