@@ -324,13 +324,13 @@ fn others_of(leader: u64, seen: &LeaderObservations<'_>) -> Vec<KnownMember> {
     members
 }
 
-/// Returns whether a majority of the other voters has not been able to connect to the leader for
-/// this long. Those that are down count too, but one of them must have been running.
+/// Returns whether a majority of the other voters has run for this long, and has not been able to
+/// connect to the leader. One voter of two is too few: the fault may be at its end of the link.
 fn is_unreachable_for(time: Duration, others: &[KnownMember]) -> bool {
     let voters = others.iter().filter(|member| member.is_voter);
-    let mut lacking = voters.clone().filter(|voter| voter.lacks_stream_for >= time);
-    lacking.clone().count() >= quorum(voters.count())
-        && lacking.any(|voter| voter.connected_for >= Some(time))
+    let cannot_connect =
+        |voter: &&KnownMember| voter.connected_for >= Some(time) && voter.lacks_stream_for >= time;
+    voters.clone().filter(cannot_connect).count() >= quorum(voters.count())
 }
 
 fn connected_voters(members: &[KnownMember]) -> impl Iterator<Item = u64> {

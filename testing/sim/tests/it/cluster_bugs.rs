@@ -239,7 +239,7 @@ fn breaks_rule(bug: ClusterBug, ending: Option<Ending>, recorded: u64, text: &st
 
 #[test]
 fn detects_data_that_is_given_up_to_a_forced_cluster() {
-    breaks_rule(ClusterBug::HiddenForce, Some(Ending::Force), 2, "moved before a quorum");
+    breaks_rule(ClusterBug::HiddenForce, Some(Ending::Force), 3, "moved before a quorum");
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn detects_data_that_is_given_up_to_a_cluster_that_was_formed_again() {
 
 #[test]
 fn detects_a_removed_member_that_a_supervisor_brings_back() {
-    breaks_rule(ClusterBug::EveryStartIsWanted, None, 58, "and comes back");
+    breaks_rule(ClusterBug::EveryStartIsWanted, None, 174, "and comes back");
 }
 
 #[test]
@@ -260,19 +260,19 @@ fn detects_founders_that_ignore_the_calls_of_their_cluster() {
 #[test]
 fn detects_an_outdated_machine_that_harms_healthy_members() {
     breaks_rule(ClusterBug::RepeatedIds, Some(Ending::Restore), 11, "stopped a restored member");
-    breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 5, "a copy goes on");
+    breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 10, "a copy goes on");
 }
 
 #[test]
 fn detects_a_learner_that_takes_a_vote_after_a_restart() {
-    breaks_rule(ClusterBug::ForgottenRole, None, 102, "changes its role");
+    breaks_rule(ClusterBug::ForgottenRole, None, 108, "changes its role");
 }
 
 #[test]
 fn detects_a_learner_that_hides_that_it_is_cut_off() {
     for (bug, checker, recorded) in [
-        (ClusterBug::CutOffLearnerReads, Checker::Linearizable, 18),
-        (ClusterBug::FalseDataAge, Checker::Answer, 146),
+        (ClusterBug::CutOffLearnerReads, Checker::Linearizable, 20),
+        (ClusterBug::FalseDataAge, Checker::Answer, 185),
     ] {
         let plan =
             ClusterPlan { bug: Some(bug), has_serving_learners: true, ..ClusterPlan::default() };

@@ -47,7 +47,7 @@ fn clusters_recover_from_random_faults() {
 
 #[test]
 fn a_cluster_restores_its_backups_across_runs() {
-    reach_case(44, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.crossings));
+    reach_case(53, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.crossings));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_member_measures_the_lag_of_its_backup_by_its_own_clock() {
 
 #[test]
 fn a_paused_uploader_gets_time_to_notice_a_lost_object() {
-    reach_cluster_case(79_796_594, Case::UploaderPausedAfterLoss, ClusterPlan::mixed);
+    reach_cluster_case(79_796_622, Case::UploaderPausedAfterLoss, ClusterPlan::mixed);
 }
 
 #[test]
@@ -128,13 +128,13 @@ fn a_restart_at_the_time_of_an_earlier_start_repeats_no_request_id() {
 #[test]
 fn members_catch_up_although_a_read_of_old_entries_fails() {
     let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
-    reach_cluster_case(55, Case::FailedLogRead, |_| plan);
+    reach_cluster_case(63, Case::FailedLogRead, |_| plan);
 }
 
 #[test]
 fn members_catch_up_although_entries_leave_the_memory_for_their_age() {
     let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
-    reach_cluster_case(7, Case::ReadAfterAging, |_| plan);
+    reach_cluster_case(20, Case::ReadAfterAging, |_| plan);
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn nothing_is_lost_if_the_power_fails_while_applies_are_ahead() {
 #[test]
 fn renewals_do_not_wait_for_the_disk_of_the_leader() {
     let scenario = Scenario::LeaderFaults;
-    for seed in [137, 172] {
+    for seed in [137, 174] {
         reach_cluster_case(seed, Case::RenewalDuringSync, |it| ClusterPlan {
             scenario,
             ..plan(it)
@@ -224,14 +224,14 @@ fn renewals_do_not_wait_for_the_disk_of_the_leader() {
 fn late_member_changes_do_not_prevent_recovery() {
     // The first change is proposed after three seconds.
     let plan = ClusterPlan { time: Duration::from_secs(3), ..ClusterPlan::default() };
-    reach_cluster_case(44, Case::VoterAddedLate, |_| plan);
+    reach_cluster_case(68, Case::VoterAddedLate, |_| plan);
 }
 
 /// A restarted member reads the commit index from its db file. The log must record the index before
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(223, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
+    reach_cluster_case(285, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are

@@ -22,17 +22,17 @@ fn a_clone_does_not_remove_its_original() {
 
 #[test]
 fn a_member_whose_volume_returns_after_its_replacement_joins_again() {
-    passes(41, Case::ReturnAfterReplacement);
+    passes(43, Case::ReturnAfterReplacement);
 }
 
 #[test]
 fn no_second_cluster_forms_while_one_member_keeps_its_data() {
-    passes(23, Case::LostQuorum);
+    passes(77, Case::LostQuorum);
 }
 
 #[test]
 fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not_know() {
-    passes(10, Case::RollbackBeforeLeader);
+    passes(14, Case::RollbackBeforeLeader);
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_leader_hands_over_to_a_preferred_member_among_all_other_faults() {
 
 #[test]
 fn a_clone_forms_no_cluster_although_all_others_have_lost_their_data() {
-    passes(539, Case::CloneAmongEmptyMembers);
+    passes(646, Case::CloneAmongEmptyMembers);
 }
 
 #[test]
@@ -54,13 +54,13 @@ fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
 fn a_voter_heals_once_the_spare_in_its_place_is_removed() {
     // Few plans can reach this case, so every seed gets the same one.
     let plan = ClusterPlan { makes_backups: false, ..ClusterPlan::mixed(101_541) };
-    reach_cluster_case(300, Case::SpareInTheWay, |_| plan);
+    reach_cluster_case(594, Case::SpareInTheWay, |_| plan);
 }
 
 #[test]
 fn the_rules_hold_whatever_the_operator_does() {
-    passes(92, Case::Recall);
-    passes(4, Case::StaysLearner);
+    passes(94, Case::Recall);
+    passes(7, Case::StaysLearner);
     passes(44, Case::ForcedOut);
     passes(1, Case::OldMachine);
     passes(6, Case::CallOfStranger);

@@ -306,11 +306,11 @@ fn a_leader_with_a_closed_port_tries_each_member_that_all_reach_once_a_minute() 
     let cases: [(&[Health], &[usize]); 7] = [
         (&[ClosedPort, Well, Well], &[2, 1]),
         (&[ClosedPort, Well, Corrupt], &[1]),
-        (&[ClosedPort, Well, Disconnected], &[1]),
         (&[ClosedPort, Well, Well, Well, Disconnected], &[3, 2, 1]),
         (&[ClosedPort, Well, HalfCutOff], &[]),
         (&[ClosedPort, Hung, Hung], &[]),
-        // Voters that are down are no evidence by themselves.
+        // Voters that are down are no evidence.
+        (&[ClosedPort, Well, Disconnected], &[]),
         (&[Well, Disconnected, Disconnected, Disconnected, Well], &[]),
     ];
     for (health, expected) in cases {

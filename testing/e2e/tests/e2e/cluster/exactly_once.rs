@@ -10,9 +10,11 @@ use pintle_proto::etcdserverpb::{
     AuthUserAddRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
     TxnRequest,
 };
+use pintle_proto::v3lockpb::LockRequest;
 use tokio::task::JoinHandle;
 
 use super::FLAGS;
+use super::sick_disks::metric;
 use crate::timing::TIMEOUT;
 
 /// Clients that put new keys, each only once.
@@ -73,10 +75,10 @@ async fn write(
 }
 
 /// Kills, suspends, stops or replaces the leader this many times. The first member always runs this
-/// build, and has the clients. The others swap between it and `other` whenever they restart.
+/// build, and has the clients. The second swaps between it and `other` whenever it restarts. The
+/// third keeps its program, or the cluster's version would rise.
 fn lose_leaders(other: &Server, losses: usize, may_fail: bool) {
     let pintle = Server::pintle();
-    // One member keeps its program, or the cluster's version would rise.
     let flags = [&FLAGS[..], &["--pre-vote"]].concat();
     let mut cluster = Cluster::start(other.name, &[other; 3], &flags).unwrap();
     cluster.stop(0).unwrap();
@@ -153,7 +155,6 @@ fn all_kinds_of_requests_outlast_a_leader_that_hangs() {
     cluster.pause(0).unwrap();
     let (shared, v2_url) = (&cluster, format!("{}/v2/keys/queue", cluster.member(2).endpoint()));
     std::thread::scope(|scope| {
-        // A second execution of these three would be rejected, or make a second key.
         scope.spawn(|| shared.call(1, &LeaseGrantRequest { id: 2, ttl: 60 }).unwrap());
         let (name, password) = ("user".to_owned(), "secret".to_owned());
         let add = AuthUserAddRequest { name, password, ..AuthUserAddRequest::default() };
@@ -164,6 +165,7 @@ fn all_kinds_of_requests_outlast_a_leader_that_hangs() {
             assert!(posted.as_ref().unwrap().status.success(), "{posted:?}");
         });
         scope.spawn(|| shared.call(1, &TxnRequest::default()).unwrap());
+        scope.spawn(|| shared.call(2, &LockRequest { name: "lock".into(), lease: 1 }).unwrap());
         scope.spawn(|| shared.call(2, &pintle_e2e::all_keys(0)).unwrap());
         let remaining = shared.call(1, &LeaseTimeToLiveRequest { id: 1, keys: false });
         assert!(remaining.unwrap().ttl > 0);
@@ -176,10 +178,10 @@ fn all_kinds_of_requests_outlast_a_leader_that_hangs() {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_paused_leader_stays_and_one_whose_machine_vanishes_is_replaced_early() {
+fn a_leader_is_replaced_early_only_if_its_machine_vanishes() {
     let pintle = Server::pintle();
     if !pintle_e2e::rerun_in_namespaces(
-        "cluster::exactly_once::a_paused_leader_stays_and_one_whose_machine_vanishes_is_replaced_early",
+        "cluster::exactly_once::a_leader_is_replaced_early_only_if_its_machine_vanishes",
         &pintle,
     ) {
         return;
@@ -189,14 +191,22 @@ fn a_paused_leader_stays_and_one_whose_machine_vanishes_is_replaced_early() {
     let mut cluster = Cluster::start_on_hosts("vanish", &[&pintle; 3], &flags).unwrap();
     cluster.move_leader(0).unwrap();
     let term = cluster.status(1).unwrap().raft_term;
-    let writers = Writers::start(&cluster, &[1, 2], "");
-    writers.wait_for_writes();
     cluster.pause(0).unwrap();
     pintle_e2e::sleep(timeout * 2 / 5);
     cluster.resume(0).unwrap();
-    writers.wait_for_writes();
-    assert_eq!(cluster.status(1).unwrap().raft_term, term);
 
+    // One follower alone suspects the leader, and finds it again.
+    let count_changes = || metric(&cluster, 1, "etcd_server_leader_changes_seen_total");
+    let changes = count_changes();
+    cluster.block(0, 1);
+    let is_suspected = || cluster.status(1).filter(|status| status.leader == 0);
+    pintle_e2e::wait_until(TIMEOUT, is_suspected).expect("the follower misses the leader");
+    cluster.heal();
+    assert_eq!(cluster.wait_for_leader().unwrap(), 0);
+    assert_eq!((cluster.status(1).unwrap().raft_term, count_changes()), (term, changes));
+
+    let writers = Writers::start(&cluster, &[1, 2], "");
+    writers.wait_for_writes();
     let begun = pintle_e2e::now();
     cluster.isolate(0);
     cluster.wait_for_leader_among(&[1, 2]).unwrap();

@@ -77,7 +77,7 @@ fn a_leader_with_a_closed_peer_port_hands_over() {
     let remaining = cluster.call_until_ok(0, &LeaseTimeToLiveRequest { id: 1, keys: false });
     assert!(remaining.unwrap().ttl > 0);
     assert_ne!(cluster.wait_for_leader().unwrap(), 2);
-    assert!(cluster.member(2).log().contains("the other members cannot connect to this one"));
+    assert!(cluster.member(2).log().contains("transferring leadership because the other members"));
 }
 
 #[test]
