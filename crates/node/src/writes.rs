@@ -10,9 +10,9 @@ use pintle_state::Reply;
 use crate::driver::Driver;
 use crate::{Error, older_etcd};
 
-/// Replicates a request and returns its result. No attempt waits for its entry beyond the time limit
-/// of the first one. Each passes the checks for older members anew, since a member may have been
-/// swapped for etcd meanwhile.
+/// Replicates a request and returns its result. No attempt waits for its entry beyond the time
+/// limit of the first one. Each passes the checks for older members anew, since a member may have
+/// been swapped for etcd meanwhile.
 pub(crate) async fn propose(
     driver: &Driver,
     mut request: Arc<InternalRaftRequest>,

@@ -315,10 +315,8 @@ fn attach_stream(
         writer.attach(headers::requested_stream(headers), connection, on_disconnect);
     node.peer_events().report_stream_request();
     if replaced_stream {
-        peer.log_writer_disconnected(
-            stream_type,
-            "closed TCP streaming connection with remote peer",
-        );
+        let message = "closed TCP streaming connection with remote peer";
+        peer.log_writer_disconnected(stream_type, message);
     }
     if dropped_messages {
         shared.report_unreachable(from);

@@ -33,8 +33,8 @@ impl Pipeline {
         (Self { sender }, Arc::new(Mutex::new(receiver)))
     }
 
-    /// Queues a message. Returns false if it is dropped: the queue is full, or it is a proposal with
-    /// a fence, which the program that answers a post might ignore.
+    /// Queues a message. Returns false if it is dropped: the queue is full, or it is a proposal
+    /// with a fence, which the program that answers a post might ignore.
     pub(crate) fn push(&self, message: Message) -> bool {
         !pintle_node::has_fence(&message) && self.sender.try_send(message).is_ok()
     }

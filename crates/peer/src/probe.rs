@@ -30,16 +30,21 @@ const SMOOTHED_PROBES: usize = 5;
 /// The last round-trip times. etcd records a moving average of them. A median keeps a slow probe
 /// out of the histogram entirely, where an average spreads it over many later values.
 #[derive(Debug, Default)]
-struct RecentRoundTrips(VecDeque<Duration>);
+pub(crate) struct RecentRoundTrips(VecDeque<Duration>);
 
 impl RecentRoundTrips {
     /// Adds a time, and returns the median. Of two middle values it is the lower one.
-    fn add(&mut self, time: Duration) -> Duration {
+    pub(crate) fn add(&mut self, time: Duration) -> Duration {
         self.0.truncate(SMOOTHED_PROBES - 1);
         self.0.push_front(time);
         let mut sorted = Vec::from(self.0.clone());
         sorted.sort();
         sorted[(sorted.len() - 1) / 2]
+    }
+
+    /// Returns the shortest time, which has waited least for a busy or paused process.
+    pub(crate) fn shortest(&self) -> Option<Duration> {
+        self.0.iter().min().copied()
     }
 }
 
@@ -91,9 +96,8 @@ pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
         };
         logged_errors.clear();
         let round_trip = shared.metrics.round_trip.with_label_values(&[peer.id_text.as_str()]);
-        let median = recent_round_trips.add(round_trip_time);
-        round_trip.observe(median.as_secs_f64());
-        peer.note_round_trip(median);
+        round_trip.observe(recent_round_trips.add(round_trip_time).as_secs_f64());
+        peer.note_round_trip(round_trip_time);
         let Some(node) = shared.node() else { return };
         let drift = parse_time(response.body())
             .and_then(|peer_time| high_clock_drift(node.wall_clock(), peer_time, round_trip_time));

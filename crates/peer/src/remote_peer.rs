@@ -17,6 +17,7 @@ use crate::http_client::{ConnectionPool, Dialer, RequestError};
 use crate::lease_renewals::RenewalQueue;
 use crate::metrics::Metrics;
 use crate::pipeline::Pipeline;
+use crate::probe::RecentRoundTrips;
 use crate::rejection::{Rejection, Rejections};
 use crate::retry_pace::RetryPace;
 use crate::stream_writer::{HEARTBEAT_INTERVAL, PushResult, StreamWriter};
@@ -71,8 +72,8 @@ struct ActiveStreams {
     heard_at: Option<Instant>,
     /// The address of the last one, unless that uses a unix socket.
     address: Option<SocketAddr>,
-    /// The median of the last probes. Before the first probe of a stream, the time of its dial.
-    round_trip: Duration,
+    /// The durations of the last dials and probes.
+    round_trips: RecentRoundTrips,
 }
 
 impl RemotePeer {
@@ -263,7 +264,8 @@ impl RemotePeer {
         self.rejections.clear(self.id);
         let mut active = self.active_streams();
         active.count += 1;
-        (active.address, active.round_trip) = (address, took);
+        active.address = address;
+        active.round_trips.add(took);
         active.heard_at = Some(Instant::now());
         if active.since.is_none() {
             active.since = Some(Instant::now());
@@ -313,11 +315,11 @@ impl RemotePeer {
     /// Returns the address of the streams from the member, and the time of a round trip to it.
     pub(crate) fn route(&self) -> Option<(SocketAddr, Duration)> {
         let active = self.active_streams();
-        active.address.filter(|_| active.count > 0).map(|address| (address, active.round_trip))
+        active.address.filter(|_| active.count > 0).zip(active.round_trips.shortest())
     }
 
     pub(crate) fn note_round_trip(&self, time: Duration) {
-        self.active_streams().round_trip = time;
+        self.active_streams().round_trips.add(time);
     }
 
     /// Records that a stream from the member has delivered data.

@@ -20,7 +20,7 @@ pub(crate) const ON_DEMAND_NAME: &str = "1.tmp";
 /// The number of zeros written per sync. It is small so that syncs of the log do not wait long
 /// behind them.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// The number of zeros per write. On ext4, larger writes make each later sync of those pages slower.
+/// The number of zeros per write. On ext4, larger writes make later syncs of those pages slower.
 const PIECE_BYTES: usize = 32 << 10;
 
 /// A disk counts as full if it has no room for this many segments: the tail and the next one.

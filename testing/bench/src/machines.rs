@@ -1,7 +1,7 @@
 //! A machine for each member, whose packets can be dropped: network namespaces on one bridge.
 //!
-//! The program first starts again in namespaces of its own, which end with it. So it changes nothing
-//! on the host, and needs no privileges.
+//! The program first starts again in namespaces of its own, which end with it. So it changes
+//! nothing on the host, and needs no privileges.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
