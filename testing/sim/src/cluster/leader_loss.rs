@@ -104,13 +104,17 @@ pub(super) fn hide_write_in_snapshot(seed: u64) -> CheckResult {
     cluster.send_steadily(&[follower], 1)?;
     cluster.send_steadily(&[leader], 100)?;
     cluster.network.restore_links();
-    // The snapshot is of the old term, but the entry after it is not.
     cluster.network.cut(leader, follower);
     let to = cluster.hosts[other].id;
     cluster.call_member(leader, |member| member.transfer(to))?;
-    cluster.wait_until("the follower has a snapshot", |it| it.report.snapshots > 0)?;
+    let end = cluster.now() + Duration::from_secs(60);
+    while cluster.report.snapshots == 0 {
+        let event = cluster.events.next(end).expect("the follower gets a snapshot in time");
+        cluster.handle_event(event)?;
+    }
+    // This loses the marker by which the follower would give the write up before the next term.
+    cluster.network.flap(follower, other);
     cluster.network.restore_links();
-    // The new leader may have put its first entry into the snapshot.
     let to = cluster.hosts[leader].id;
     cluster.call_member(other, |member| member.transfer(to))?;
     cluster.run_until(cluster.now() + Duration::from_secs(5))?;
