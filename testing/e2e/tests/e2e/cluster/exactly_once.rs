@@ -14,7 +14,6 @@ use pintle_proto::v3lockpb::LockRequest;
 use tokio::task::JoinHandle;
 
 use super::FLAGS;
-use super::sick_disks::metric;
 use crate::timing::TIMEOUT;
 
 /// Clients that put new keys, each only once.
@@ -195,18 +194,9 @@ fn a_leader_is_replaced_early_only_if_its_machine_vanishes() {
     pintle_e2e::sleep(timeout * 2 / 5);
     cluster.resume(0).unwrap();
 
-    // One follower alone suspects the leader, and finds it again.
-    let count_changes = || metric(&cluster, 1, "etcd_server_leader_changes_seen_total");
-    let changes = count_changes();
-    cluster.block(0, 1);
-    let is_suspected = || cluster.status(1).filter(|status| status.leader == 0);
-    pintle_e2e::wait_until(TIMEOUT, is_suspected).expect("the follower misses the leader");
-    cluster.heal();
-    assert_eq!(cluster.wait_for_leader().unwrap(), 0);
-    assert_eq!((cluster.status(1).unwrap().raft_term, count_changes()), (term, changes));
-
     let writers = Writers::start(&cluster, &[1, 2], "");
     writers.wait_for_writes();
+    assert_eq!(cluster.status(1).unwrap().raft_term, term);
     let begun = pintle_e2e::now();
     cluster.isolate(0);
     cluster.wait_for_leader_among(&[1, 2]).unwrap();

@@ -60,6 +60,30 @@ fn a_leader_cut_off_in_one_or_both_directions_is_replaced() {
 
 #[test]
 #[ignore = "needs network namespaces"]
+fn a_leader_that_one_follower_suspects_stays_and_counts_as_no_change() {
+    let pintle = Server::pintle();
+    let test = "cluster::hosts::a_leader_that_one_follower_suspects_stays_and_counts_as_no_change";
+    if !pintle_e2e::rerun_in_namespaces(test, &pintle) {
+        return;
+    }
+    let flags = ["--election-timeout=5000", "--unsafe-no-fsync"];
+    let cluster = Cluster::start_on_hosts("hosts-suspect", &[&pintle; 3], &flags).unwrap();
+    cluster.move_leader(0).unwrap();
+    let term_and_changes = || {
+        let changes = metric(&cluster, 1, "etcd_server_leader_changes_seen_total");
+        (cluster.status(1).unwrap().raft_term, changes)
+    };
+    let before = term_and_changes();
+    cluster.block(0, 1);
+    let is_suspected = || cluster.status(1).filter(|status| status.leader == 0);
+    pintle_e2e::wait_until(crate::timing::TIMEOUT, is_suspected).expect("it misses the leader");
+    cluster.heal();
+    assert_eq!(cluster.wait_for_leader().unwrap(), 0);
+    assert_eq!(term_and_changes(), before);
+}
+
+#[test]
+#[ignore = "needs network namespaces"]
 fn a_leader_with_a_closed_peer_port_hands_over() {
     let pintle = Server::pintle();
     let test = "cluster::hosts::a_leader_with_a_closed_peer_port_hands_over";
