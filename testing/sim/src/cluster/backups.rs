@@ -90,6 +90,8 @@ struct Process {
     /// The time until which the thread that uploads hangs.
     stalled_until: Duration,
     next_check: Duration,
+    /// The last time at which a check has found the member without a leader.
+    leaderless_at: Option<Duration>,
     /// Its recent commit indexes, each with the time that the member's clock showed.
     commits: VecDeque<(Duration, u64)>,
 }
@@ -171,6 +173,7 @@ impl Backups {
             next_step: Duration::ZERO,
             stalled_until: Duration::ZERO,
             next_check: Duration::ZERO,
+            leaderless_at: None,
             commits: VecDeque::new(),
         }
     }

@@ -80,6 +80,12 @@ fn a_paused_uploader_gets_time_to_notice_a_lost_object() {
     reach_cluster_case(79_796_622, Case::UploaderPausedAfterLoss, ClusterPlan::mixed);
 }
 
+/// The member finds its leader at the instant at which its supervisor has seen none.
+#[test]
+fn the_health_of_a_backup_is_not_checked_before_the_supervisor_knows_the_leader() {
+    run_plans(7070..7071, ClusterPlan::mixed);
+}
+
 #[test]
 fn a_member_may_join_between_two_alarms() {
     run_all(0..4, |seed| run_script(seed, Script::HealingBetweenAlarms));

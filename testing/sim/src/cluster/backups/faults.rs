@@ -98,13 +98,15 @@ impl Backups {
         }
         let raft = member.raft();
         if raft.soft_state.leader.is_none() {
+            process.leaderless_at = Some(now);
             return Ok(());
         }
         process.next_check = now + INTERVAL;
         process.commits.push_back((member_time, raft.hard_state.commit.0));
         let due = process.commits.partition_point(|(time, _)| *time + MAX_LAG <= member_time);
         let newest_due = process.commits.drain(..due).next_back();
-        if let Some((_, index)) = newest_due {
+        // A member that resumes takes several steps at one instant, and its supervisor only one.
+        if let Some((_, index)) = newest_due.filter(|_| process.leaderless_at != Some(now)) {
             self.check_health(process, member, index)?;
         }
         if is_calm || process.shipper.is_none() {
