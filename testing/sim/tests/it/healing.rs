@@ -60,14 +60,14 @@ fn a_voter_heals_once_the_spare_in_its_place_is_removed() {
 #[test]
 fn the_rules_hold_whatever_the_operator_does() {
     passes(94, Case::Recall);
-    passes(7, Case::StaysLearner);
+    passes(4, Case::StaysLearner);
     passes(44, Case::ForcedOut);
     passes(1, Case::OldMachine);
     passes(6, Case::CallOfStranger);
     passes(62, Case::CopyStops);
     passes(11, Case::FewerLearners);
     passes(5, Case::RollbackAmongFaults);
-    passes(4, Case::VolumeReturnsToEmptyCluster);
+    passes(7, Case::VolumeReturnsToEmptyCluster);
 }
 
 #[test]
