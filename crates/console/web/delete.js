@@ -42,13 +42,15 @@ function DeletedDialog({ keys, revision, value, subject, onClose }) {
   const button = html`<button aria-disabled=${isBusy} onClick=${() => run(undo)}>
     ${isBusy ? 'Restoring…' : 'Undo'}
   </button>`;
+  // The message takes the focus, so that a second Enter presses neither Undo nor Close.
+  const message = html`<p tabindex="-1" autofocus>You have deleted ${subject}.</p>`;
   return html`<${Dialog} title=${isUndone ? 'Undone' : 'Deleted'} onClose=${onClose}>
     ${failedChange(error)}
-    ${result ? writtenKeys('Restored', result) : html`<p>You have deleted ${subject}.</p>`}
+    ${result ? writtenKeys('Restored', result) : message}
     ${revision && !isUndone && later}
     <footer>
       ${(revision || value !== undefined) && !isUndone && button}
-      ${!isBusy && html`<button class="primary" autofocus onClick=${onClose}>Close</button>`}
+      ${!isBusy && html`<button class="primary" onClick=${onClose}>Close</button>`}
     </footer>
   <//>`;
 }

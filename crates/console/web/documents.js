@@ -11,6 +11,13 @@ const MAX_COLORED_CHARACTERS = 50_000;
 const LONG_LINE = /^(.{500,})$/m;
 
 /**
+ * Parses YAML. A `]` or `}` that begins a line gets one more space first: js-yaml refuses a bracket
+ * that lines up with its key, although the parsers of Go and Python accept it.
+ * @param {string} text
+ */
+const parseYaml = (text) => loadAll(text.replace(/^ *[\]}]/gm, ' $&'));
+
+/**
  * Returns the mistake in a document, or null. Nearly any text is a scalar of YAML, so only mappings
  * and lists count there.
  * @param {string} text @param {Language} language
@@ -18,7 +25,8 @@ const LONG_LINE = /^(.{500,})$/m;
 function findMistake(text, language) {
   try {
     if (language === 'JSON') JSON.parse(text.replace(/^\ufeff/, ''));
-    else if (!loadAll(text).some((it) => it instanceof Object)) return 'it has no mapping or list';
+    else if (!parseYaml(text).some((it) => it instanceof Object))
+      return 'it has no mapping or list';
     return null;
   } catch (error) {
     if (!(error instanceof YAMLException)) return /** @type {Error} */ (error).message;

@@ -6,7 +6,7 @@ import { Diff } from './diff.js';
 import { findNewMistake, highlight } from './documents.js';
 import { useAction, useLoaded } from './hooks.js';
 import { mayWrite } from './rights.js';
-import { directoryOf, keyLink, prefixLink } from './route.js';
+import { directoryOf, keyLink, link, navigate, prefixLink } from './route.js';
 import { html, useLayoutEffect, useMemo, useRef, useState } from './vendor/libraries.js';
 import {
   Dialog,
@@ -14,6 +14,7 @@ import {
   breadcrumbs,
   empty,
   failedChange,
+  notice,
   onSubmit,
   readable,
   whenLoaded,
@@ -25,11 +26,19 @@ import {
 /** @import { Route } from './route.js' */
 
 /** @typedef {Side & {expires?: boolean}} Value `expires` if its key had a lease or a TTL */
-/** @typedef {{id: string, base: Found | null, start: Start, input: string}} Draft */
 /** @typedef {{bytes: string, text: string | null}} Start the text is null for hexadecimal */
+/**
+ * The state of an editor. `base` is the version that the user has started from, and `key` and
+ * `input` are the texts in the fields.
+ * @typedef {{base: Found | null, key: string, start: Start, input: string}} Draft
+ */
 
-/** The last input that was neither saved nor cancelled, for a return by the browser's buttons. */
-let draft = /** @type {Draft | null} */ (null);
+/**
+ * The input that was neither saved nor cancelled, by the link of its editor. Values may be secrets,
+ * so drafts are kept only in memory.
+ * @type {Map<string, Draft>}
+ */
+const drafts = new Map();
 
 /** @param {Found | null} found */
 const expires = (found) => Boolean(found?.lease) || typeof found?.ttl === 'number';
@@ -82,15 +91,16 @@ function warningsOf({ found, isHidden }, value, base) {
 /**
  * Shows a new value beside the current one, and saves it unless that changes in the meantime.
  * `base` is the revision from which the user has started; 0 for no key.
- * @param {{name: string, v2: boolean, value: Value, base: string, onClose: () => void}} props
+ * @param {{name: string, v2: boolean, value: Value, base: string, onSaved?: () => void,
+ *   onClose: () => void}} props
  */
-export function SaveDialog({ name, v2, value, base, onClose }) {
+export function SaveDialog({ name, v2, value, base, onSaved, onClose }) {
   const key = { v2, key: btoa(name) };
   const current = useLoaded((signal) => readIfAllowed(key, signal), null);
   const write_only = current.data?.isHidden;
   const { run, error, isBusy } = useAction();
   const [isSaved, setIsSaved] = useState(false);
-  const showKey = () => (location.hash = keyLink(name, v2));
+  const showKey = () => navigate(keyLink(name, v2));
   /** @param {string} revision */
   const save = (revision) =>
     run(async () => {
@@ -99,7 +109,7 @@ export function SaveDialog({ name, v2, value, base, onClose }) {
         current.reload();
         throw error;
       });
-      draft = null;
+      onSaved?.();
       if (write_only) setIsSaved(true);
       else showKey();
     });
@@ -141,52 +151,75 @@ export function SaveDialog({ name, v2, value, base, onClose }) {
  *   onBlur: () => void}} props
  */
 function CodeArea({ area, input, onInput, onBlur }) {
-  const [text, setText] = useState(() => input.replace(/\r\n?/g, '\n'));
-  const colored = useMemo(() => highlight(text), [text]);
+  const colored = useMemo(() => highlight(input), [input]);
+  const [initial] = useState(input);
   const copy = useRef(/** @type {HTMLElement | null} */ (null));
   const follow = () => {
     if (copy.current && area.current) copy.current.scrollTop = area.current.scrollTop;
   };
   useLayoutEffect(follow);
-  const update = () => {
-    setText(area.current?.value ?? '');
-    onInput();
-  };
   return html`<div class="code">
     ${colored && html`<pre ref=${copy} aria-hidden="true">${colored}${'\n'}</pre>`}
     <textarea id="value" ref=${area} rows="16" autocapitalize="off" spellcheck=${false}
-      onInput=${update} onBlur=${onBlur} onScroll=${follow} defaultValue=${input} />
+      onInput=${onInput} onBlur=${onBlur} onScroll=${follow} defaultValue=${initial} />
   </div>`;
 }
 
-/** @param {string} name @param {boolean} v2 */
-function keyField(name, v2) {
+/** @param {string} text @param {boolean} v2 @param {(text: string) => void} onInput */
+function keyField(text, v2, onInput) {
+  const isRefused = session.rights && text && !mayWrite(fromEscaped(text), v2);
   /** @param {HTMLInputElement | null} field */
   const check = (field) => {
-    const isRefused = session.rights && field?.value && !mayWrite(fromEscaped(field.value), v2);
     field?.setCustomValidity(isRefused ? 'Your roles do not allow you to write this key.' : '');
   };
   return html`<label>Key
-    <input name="key" class="bytes" required autocapitalize="off" spellcheck=${false} ref=${check}
-      onInput=${(/** @type {{target: HTMLInputElement}} */ { target }) => check(target)}
-      defaultValue=${toEscaped(name)} />
+    <input class="bytes" required autocapitalize="off" spellcheck=${false} ref=${check}
+      onInput=${(/** @type {{target: HTMLInputElement}} */ { target }) => onInput(target.value)}
+      value=${text} />
     <small>${withCode('Type other bytes as `\\x00`, `\\n` or `\\\\`.')}</small>
   </label>`;
 }
 
+/** Returns a value and its input, with the line ends of a text area. @param {Start} start */
+function startingAt(start) {
+  return { start, input: start.text?.replace(/\r\n?/g, '\n') ?? toHex(start.bytes) };
+}
+
+/** @param {string} name @param {Found | null} found @returns {Draft} */
+function newDraft(name, found) {
+  const bytes = atob(found?.value ?? '');
+  return { base: found, key: toEscaped(name), ...startingAt({ bytes, text: toText(bytes) }) };
+}
+
+/** Returns the value of a draft, or null for invalid hexadecimal. @param {Draft} draft */
+const bytesOf = ({ start, input }) =>
+  start.text === null ? fromHex(input) : fromText(keepLineEnds(start.text, input));
+
+/** Returns the kept draft, unless it changes nothing. @param {string} id @param {string} name */
+function findDraft(id, name) {
+  const draft = drafts.get(id);
+  if (!draft) return null;
+  const isSameValue = bytesOf(draft) === atob(draft.base?.value ?? '');
+  return isSameValue && draft.key === toEscaped(name) ? null : draft;
+}
+
 /**
  * Edits a key, or creates one if `found` is null.
- * @param {{name: string, v2: boolean, found: Found | null}} props
+ * @param {{page: string, name: string, v2: boolean, found: Found | null}} props
  */
-export function Editor({ name, v2, found }) {
+export function Editor({ page, name, v2, found }) {
+  const id = link(page, { v2: v2 && '1', key: name });
+  const [kept] = useState(() => findDraft(id, name));
   // Later changes by others must not replace the input.
-  const id = keyLink(name, v2);
-  const [kept] = useState(draft?.id === id ? draft : null);
-  const [base] = useState(kept ? kept.base : found);
-  const [start, setStart] = useState(() => {
-    const bytes = atob(found?.value ?? '');
-    return kept?.start ?? { bytes, text: toText(bytes) };
-  });
+  const [draft, setDraft] = useState(() => kept ?? newDraft(name, found));
+  const { base, key, start, input } = draft;
+  /** @param {Partial<Draft>} fields */
+  const update = (fields) => {
+    const updated = { ...draft, ...fields };
+    drafts.set(id, updated);
+    setDraft(updated);
+  };
+  const dropDraft = () => drafts.delete(id);
   const [change, setChange] = useState(/** @type {{name: string, bytes: string} | null} */ (null));
   const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   const isHex = start.text === null;
@@ -196,42 +229,39 @@ export function Editor({ name, v2, found }) {
     area.current?.reportValidity();
     return null;
   };
-  const readValue = () => {
-    const input = area.current?.value ?? '';
-    if (start.text !== null) return fromText(keepLineEnds(start.text, input));
-    return fromHex(input) ?? refuse('Use pairs of hexadecimal digits, such as 0a ff.');
-  };
+  const readValue = () =>
+    bytesOf(draft) ?? refuse('Use pairs of hexadecimal digits, such as 0a ff.');
   const switchFormat = () => {
     const bytes = readValue();
     if (bytes === null) return;
     const text = isHex ? toText(bytes) : null;
     if (isHex && text === null) refuse('These bytes are not text.');
-    else setStart({ bytes, text });
+    else update(startingAt({ bytes, text }));
   };
-  const review = onSubmit((fields) => {
+  const review = onSubmit(() => {
     const bytes = readValue();
-    if (bytes !== null) setChange({ name: base ? name : fromEscaped(fields.key), bytes });
+    if (bytes !== null) setChange({ name: base ? name : fromEscaped(key), bytes });
   });
   const clearProblem = () => area.current?.setCustomValidity('');
-  const keepDraft = () => {
+  const keepInput = () => {
     clearProblem();
-    draft = { id, base, start, input: area.current?.value ?? '' };
+    update({ input: area.current?.value ?? '' });
   };
-  const input = kept?.start === start ? kept.input : (start.text ?? toHex(start.bytes));
   const formatButton = html`<button type="button" class="first" onClick=${switchFormat}>
     Edit as ${isHex ? 'text' : 'hex'}
   </button>`;
   const back = base ? keyLink(name, v2) : prefixLink(directoryOf(name), v2);
-  return html`<form class="card fields" onSubmit=${review}>
-      ${!base && keyField(name, v2)}
+  return html`${kept && notice('info', 'This is your unsaved draft. Cancel discards it.')}
+    <form class="card fields" onSubmit=${review}>
+      ${!base && keyField(key, v2, (key) => update({ key }))}
       <div>
         <label for="value">${isHex ? 'Value in hexadecimal' : 'Value'}</label>
-        <${CodeArea} key=${isHex} area=${area} input=${input} onInput=${keepDraft}
+        <${CodeArea} key=${isHex} area=${area} input=${input} onInput=${keepInput}
           onBlur=${clearProblem} />
       </div>
       <footer>
         ${!v2 && formatButton}
-        <a class="button" href=${back} onClick=${() => (draft = null)}>Cancel</a>
+        <a class="button" href=${back} onClick=${dropDraft}>Cancel</a>
         <button class="primary">Review</button>
       </footer>
     </form>
@@ -239,21 +269,21 @@ export function Editor({ name, v2, found }) {
       change &&
       html`<${SaveDialog} name=${change.name} v2=${v2}
       value=${{ bytes: change.bytes, expires: expires(base) }}
-      base=${base?.revision ?? '0'} onClose=${() => setChange(null)} />`
+      base=${base?.revision ?? '0'} onSaved=${dropDraft} onClose=${() => setChange(null)} />`
     }`;
 }
 
 /**
  * Returns an editor, or the way to get one.
- * @param {string} name @param {boolean} v2 @param {Found | null} found
+ * @param {'key' | 'new'} page @param {string} name @param {boolean} v2 @param {Found | null} found
  */
-export function editorIfAllowed(name, v2, found) {
+export function editorIfAllowed(page, name, v2, found) {
   if (found && session.rights && !mayWrite(name, v2)) {
     return empty('You may not change this key', 'Your roles allow you only to read it.');
   }
   const option = session.settings?.in_member ? 'the member with `--console-' : '`pintle console --';
   return session.settings?.allows_writes
-    ? html`<${Editor} name=${name} v2=${v2} found=${found} />`
+    ? html`<${Editor} page=${page} name=${name} v2=${v2} found=${found} />`
     : empty('This console is read-only', `To change keys, start ${option}allow-writes\`.`);
 }
 
@@ -261,5 +291,5 @@ export function editorIfAllowed(name, v2, found) {
 export function NewKeyPage({ parameters: { key = '', v2 } }) {
   return html`<h1>New key</h1>
     ${breadcrumbs(directoryOf(key), Boolean(v2))}
-    ${editorIfAllowed(key, Boolean(v2), null)}`;
+    ${editorIfAllowed('new', key, Boolean(v2), null)}`;
 }

@@ -116,7 +116,7 @@ export function KeyPage({ parameters }) {
   /** @param {string} [view] */
   const viewLink = (view) => link('key', { v2: parameters.v2, key: name, view });
   const content = () => {
-    if (view === 'edit') return editorIfAllowed(name, key.v2, found ?? null);
+    if (view === 'edit') return editorIfAllowed('key', name, key.v2, found ?? null);
     if (isWriteOnly) {
       const text = empty('You may not read this key', 'Your roles allow you only to write it.');
       return html`<section class="card">${text}</section>`;

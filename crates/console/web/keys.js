@@ -7,7 +7,7 @@ import { ExportDialog } from './export.js';
 import { asCallError, changeOf, pause, useLoaded } from './hooks.js';
 import { ImportDialog } from './import.js';
 import { coversSome, mayReadAndWrite, prefixSpan, prefixesWith } from './rights.js';
-import { directoryOf, keyLink, link, prefixLink } from './route.js';
+import { directoryOf, keyLink, link, navigate, prefixLink } from './route.js';
 import { html, useEffect, useMemo, useState } from './vendor/libraries.js';
 import {
   Countdown,
@@ -196,7 +196,7 @@ function searchForm({ prefix, v2, parameters }) {
     const text = fromEscaped(fields.text);
     const search = { v2: v2 && '1', prefix, search: text, in: text && fields.scope };
     const isJump = fields.scope === 'start';
-    location.hash = isJump ? prefixLink(directoryOf(prefix) + text, v2) : link('keys', search);
+    navigate(isJump ? prefixLink(directoryOf(prefix) + text, v2) : link('keys', search));
   });
   return html`<form class="search" role="search" onSubmit=${submit}>
     <input name="text" type="search" aria-label="Text to search" placeholder="Search here and below"

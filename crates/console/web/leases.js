@@ -3,7 +3,7 @@
 import { call } from './api.js';
 import { pause, useAction, useLoaded } from './hooks.js';
 import { mayWrite } from './rights.js';
-import { keyLink, link, prefixLink } from './route.js';
+import { keyLink, link, navigate, prefixLink } from './route.js';
 import { html, useState } from './vendor/libraries.js';
 import {
   Countdown,
@@ -153,7 +153,7 @@ export function LeasesPage({ parameters: { id, from } }) {
     setRevoked(null);
     loaded.reload();
   };
-  const find = onSubmit((fields) => (location.hash = link('leases', { id: fields.id.trim() })));
+  const find = onSubmit((fields) => navigate(link('leases', { id: fields.id.trim() })));
   const none = id
     ? empty('This lease does not exist', 'It has expired, or was revoked.')
     : empty('There are no leases', '`pintle lease grant 60` makes one.');

@@ -36,6 +36,17 @@ function toggleTheme() {
   localStorage.setItem(THEME, dataset.theme === system ? '' : dataset.theme);
 }
 
+/**
+ * Lets a double click count as one click. Its second click would land on whatever the first has
+ * brought up, such as Close in the dialog that offers Undo. Selecting a word needs no click event.
+ * @param {MouseEvent} event
+ */
+function ignoreRepeatedClick(event) {
+  if (event.detail < 2) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
 /** @param {{request: LoginRequest}} props */
 function LoginDialog({ request: { isV2, hasExpired, end } }) {
   const { run, error, isBusy } = useAction();
@@ -104,7 +115,8 @@ function header(current, cluster) {
 }
 
 function App() {
-  const [route, setRoute] = useState(currentRoute);
+  // Each visit starts its page anew, even if the URL is the same.
+  const [route, setRoute] = useState(() => ({ ...currentRoute(), visit: 0 }));
   const [, setTurn] = useState(0);
   const main = useRef(/** @type {HTMLElement | null} */ (null));
   const settings = useLoaded(async () => (session.settings = await call('settings')), null);
@@ -127,7 +139,7 @@ function App() {
     addEventListener('hashchange', () => {
       if (takeSecretFromUrl()) location.reload();
       if (session.loginRequest?.isV2) session.loginRequest.end(false);
-      setRoute(currentRoute());
+      setRoute(({ visit }) => ({ ...currentRoute(), visit: visit + 1 }));
       main.current?.focus({ preventScroll: true });
       scrollTo(0, 0);
     });
@@ -139,7 +151,7 @@ function App() {
   const Page = section?.pages.get(route.page);
   const page = () =>
     Page
-      ? html`<${Page} key=${link(route.page, route.parameters)} parameters=${route.parameters} />`
+      ? html`<${Page} key=${route.visit} parameters=${route.parameters} />`
       : html`<h1>Not found</h1>${empty('There is no such page', 'Choose one above.')}`;
   return html`
     ${header(section?.title, cluster.data)}
@@ -149,5 +161,6 @@ function App() {
 }
 
 takeSecretFromUrl();
+addEventListener('click', ignoreRepeatedClick, { capture: true });
 document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? '';
 render(html`<${App} />`, document.body);

@@ -24,6 +24,12 @@ export function currentRoute() {
   return { page, parameters: Object.fromEntries(pairs) };
 }
 
+/** Opens a view, and loads it again if it is the current one. @param {string} href */
+export function navigate(href) {
+  if (location.hash === href) dispatchEvent(new HashChangeEvent('hashchange'));
+  else location.hash = href;
+}
+
 /** Returns the prefix of a key up to its last slash. @param {string} key */
 export const directoryOf = (key) => key.slice(0, key.lastIndexOf('/') + 1);
 

@@ -4,7 +4,7 @@ import { call } from './api.js';
 import { fromEscaped, fromText, toEscaped } from './bytes.js';
 import { useLoaded } from './hooks.js';
 import { prefixSpan, spanOf } from './rights.js';
-import { link } from './route.js';
+import { link, navigate } from './route.js';
 import { html } from './vendor/libraries.js';
 import { badge, card, empty, notice, onSubmit, readable, table, whenLoaded } from './widgets.js';
 
@@ -60,7 +60,7 @@ function answer({ roles, is_enabled }, user, key) {
 function question(data, { user: name, key }) {
   const user = data.users.find((it) => fromText(it.name) === name);
   const submit = onSubmit((fields) => {
-    location.hash = link('users', { user: fromText(fields.user), key: fromEscaped(fields.key) });
+    navigate(link('users', { user: fromText(fields.user), key: fromEscaped(fields.key) }));
   });
   const options = data.users.map(
     (it) => html`<option value=${it.name} defaultSelected=${it === user}>${it.name}</option>`,

@@ -1,11 +1,12 @@
 'use strict';
 
-// Values in lists, documents, Undo, files, leases, space, backups, and the views of limited users.
+// Values in lists, searches, documents, drafts, Undo, files, leases, space, backups, and the views
+// of limited users.
 
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
 const fs = require('node:fs');
-const { review, save } = require('./keys.js');
+const { review, save, search } = require('./keys.js');
 const { base64, click, cluster, inspect, logIn, open, see, setting } = require('./tools.js');
 
 /** @typedef {import('playwright-core').Page} Page */
@@ -42,6 +43,28 @@ async function listsShowValuesAndTimes(page) {
 }
 
 /** @param {Page} page */
+async function aRepeatedSearchAsksAgain(page) {
+  await open(page, 'keys?prefix=/again/&search=needle');
+  await see(page, 'Nothing found');
+  await cluster.put('/again/key', 'needle');
+  await search(page, 'needle', 'in keys and values');
+  await see(page, '1 found in 1 key');
+}
+
+/** @param {Page} page */
+async function aRepeatedCheckOfRightsAsksAgain(page) {
+  await cluster.call('auth/role/add', { name: 'reader' });
+  await cluster.call('auth/user/add', { name: 'carol', password: 'secret' });
+  await cluster.call('auth/user/grant', { user: 'carol', role: 'reader' });
+  await open(page, 'users?user=carol&key=/again/key');
+  await see(page, 'Read and watch');
+  const perm = { permType: 'READ', key: base64('/again/key') };
+  await cluster.call('auth/role/grant', { name: 'reader', perm });
+  await click(page, 'Check');
+  await see(page, 'Role reader:');
+}
+
+/** @param {Page} page */
 async function documentsAreChecked(page) {
   const json = '{"id":9007199254740993, "port":5432,"name":"<b>\\u00e4</b>"}';
   await cluster.put('/app/config', json);
@@ -65,6 +88,155 @@ async function documentsAreChecked(page) {
   await inspect(page, 'invalid');
   await click(page, 'Save anyway');
   await see(page, 'Download');
+}
+
+/** @param {Page} page */
+async function aBracketOfYamlMayLineUpWithItsKey(page) {
+  const yaml = 'hosts: [\n  a,\n]\ndb:\n  - ports: [{\n      tls: 1\n    }, {\n    }]\n';
+  await cluster.put('/app/brackets', 'hosts: []\n');
+  await open(page, 'key?key=/app/brackets&view=edit');
+  await review(page, yaml);
+  await save(page);
+  // The stored value counts as YAML too, so the next edit is checked.
+  await click(page, 'Edit');
+  await review(page, yaml.replace('}, {', '} {'));
+  await see(page, /no longer valid YAML: .* in line 7/);
+  await click(page, 'Back');
+  await review(page, yaml.replace(']\ndb', 'db'));
+  await see(page, /no longer valid YAML: .* in line 3/);
+  await click(page, 'Back');
+  await click(page, 'Cancel');
+}
+
+/** Returns the fields of the editor, and whether it shows a draft. @param {Page} page */
+async function readEditor(page) {
+  const value = await page.locator('textarea').inputValue();
+  const [keyField] = await page.getByLabel('Key').all();
+  return {
+    key: await keyField?.inputValue(),
+    value,
+    isHex: await page.getByLabel('Value in hexadecimal').isVisible(),
+    isDraft: await page.getByText('unsaved draft').isVisible(),
+  };
+}
+
+/** Opens an editor by way of another page. @param {Page} page @param {string} fragment */
+async function returnToEditor(page, fragment) {
+  await click(page, 'Users');
+  await see(page, 'Users and roles');
+  await open(page, fragment);
+  return readEditor(page);
+}
+
+/** @param {Page} page */
+async function aDraftComesBackWhole(page) {
+  const fragment = 'new?key=/draft/';
+  const blank = { key: '/draft/', value: '', isHex: false, isDraft: false };
+  assert.deepEqual(await returnToEditor(page, fragment), blank);
+  await page.getByLabel('Key').fill('/draft/name\\x00');
+  const named = { ...blank, key: '/draft/name\\x00', isDraft: true };
+  assert.deepEqual(await returnToEditor(page, fragment), named);
+  await page.locator('textarea').fill('ab');
+  await click(page, 'Edit as hex');
+  const whole = { ...named, value: '61 62\n', isHex: true };
+  assert.deepEqual(await returnToEditor(page, fragment), whole);
+  await inspect(page, 'draft');
+  await click(page, 'Review');
+  await save(page);
+  assert.equal(await valueOf('/draft/name\0'), 'ab');
+  assert.deepEqual(await returnToEditor(page, fragment), blank);
+}
+
+/** @param {Page} page */
+async function eachEditorHasItsOwnDraft(page) {
+  const [first, second] = ['key?key=/drafts/&view=edit', 'key?key=/drafts/b&view=edit'];
+  const stored = { key: undefined, value: 'stored', isHex: false, isDraft: false };
+  for (const key of ['/drafts/', '/drafts/b']) await cluster.put(key, 'stored');
+  await returnToEditor(page, first);
+  await page.locator('textarea').fill('mine');
+  // A new key starts with the name of its directory, which is also the name of the first key.
+  const blank = { ...stored, key: '/drafts/', value: '' };
+  assert.deepEqual(await returnToEditor(page, 'new?key=/drafts/'), blank);
+  await click(page, 'Cancel');
+  await returnToEditor(page, second);
+  await review(page, 'saved');
+  await save(page);
+  await cluster.put('/drafts/', 'theirs');
+  assert.deepEqual(await returnToEditor(page, first), { ...stored, value: 'mine', isDraft: true });
+  await click(page, 'Review');
+  await see(page, 'Somebody has changed this key');
+  await click(page, 'Back');
+  await click(page, 'Cancel');
+  assert.deepEqual(await returnToEditor(page, first), { ...stored, value: 'theirs' });
+
+  // An edit that was taken back is no draft, and must not hide a later value.
+  for (const text of ['mine', 'theirs']) await page.locator('textarea').fill(text);
+  await cluster.put('/drafts/', 'stored');
+  assert.deepEqual(await returnToEditor(page, first), stored);
+
+  // A text area changes line ends, which is no edit either.
+  await cluster.put('/drafts/b', 'a\r\nb\r');
+  await returnToEditor(page, second);
+  await click(page, 'Edit as hex');
+  assert.equal(await page.getByLabel('Value in hexadecimal').inputValue(), '61 0d 0a 62 0d\n');
+  assert.deepEqual(await returnToEditor(page, second), { ...stored, value: 'a\nb\n' });
+}
+
+/**
+ * Makes the second click of a double click on a control that the first click has brought up.
+ * @param {import('playwright-core').Locator} control
+ */
+async function secondClick(control) {
+  await control.hover();
+  await control.page().mouse.down({ clickCount: 2 });
+  await control.page().mouse.up({ clickCount: 2 });
+}
+
+/** @param {Page} page */
+async function aDoubleClickCountsOnce(page) {
+  const button = (/** @type {string} */ name) => page.getByRole('button', { name, exact: true });
+  await cluster.put('/double/key', 'old');
+  await open(page, 'key?key=/double/key');
+  await click(page, 'Delete');
+  await button('Delete 1 key').dblclick();
+  await secondClick(button('Close'));
+  await click(page, 'Undo');
+  await see(page, 'Restored 1 key.');
+  await click(page, 'Close');
+
+  await click(page, 'Edit');
+  // A double click still selects a word.
+  await page.locator('textarea').dblclick({ position: { x: 20, y: 18 } });
+  await page.keyboard.type('new');
+  assert.equal(await page.locator('textarea').inputValue(), 'new');
+  await secondClick(page.getByRole('link', { name: 'Cancel' }));
+  await click(page, 'Review');
+  await secondClick(button('Save'));
+  await click(page, 'Back');
+  await click(page, 'Cancel');
+
+  await open(page, 'keys?prefix=/double/');
+  await click(page, 'Import');
+  await upload(page, '{"key":"/double/key","value":"imported"}');
+  await click(page, 'Review');
+  await secondClick(page.getByText('Overwrite 1 key'));
+  assert.equal(await page.getByRole('checkbox').isChecked(), false);
+  await click(page, 'Cancel');
+  assert.equal(await valueOf('/double/key'), 'old');
+}
+
+/** @param {Page} page */
+async function aSecondEnterKeepsUndo(page) {
+  await cluster.put('/double/key', 'old');
+  await open(page, 'key?key=/double/key');
+  await click(page, 'Delete');
+  await page.getByRole('button', { name: 'Delete 1 key' }).press('Enter');
+  await see(page, 'You have deleted');
+  await page.keyboard.press('Enter');
+  await see(page, 'This key does not exist');
+  await click(page, 'Undo');
+  await see(page, 'Restored 1 key.');
+  await click(page, 'Close');
 }
 
 /** @param {Page} page */
@@ -240,6 +412,17 @@ async function aKeyIsWrittenWithoutTheRightToRead(page) {
   assert.equal(await valueOf('/inbox/new'), undefined);
 }
 
+/** A page stops refreshing itself after a refusal. @param {Page} page */
+async function aRefusedLeaseIsOpenedAgain(page) {
+  await cluster.call('lease/grant', { ID: 0x2000, TTL: 3000 });
+  await cluster.put('/teams/b/lock', '', '8192');
+  await open(page, 'leases?id=2000');
+  await see(page, 'You may not see all keys');
+  await cluster.call('kv/deleterange', { key: base64('/teams/b/lock') });
+  await click(page, 'Open');
+  await see(page, '0000000000002000');
+}
+
 /** @param {Page} page */
 async function aLogoutEndsTheSession(page) {
   const stored = await page.evaluate(() => ({ ...localStorage }));
@@ -253,7 +436,14 @@ async function aLogoutEndsTheSession(page) {
 module.exports = {
   withoutAuth: [
     listsShowValuesAndTimes,
+    aRepeatedSearchAsksAgain,
+    aRepeatedCheckOfRightsAsksAgain,
     documentsAreChecked,
+    aBracketOfYamlMayLineUpWithItsKey,
+    aDraftComesBackWhole,
+    eachEditorHasItsOwnDraft,
+    aDoubleClickCountsOnce,
+    aSecondEnterKeepsUndo,
     undoKeepsTheWritesOfOthers,
     filesAreThoseOfTheCommand,
     aLockIsFoundBesideManyLeasesAndRevoked,
@@ -262,6 +452,7 @@ module.exports = {
   asLimitedUser: [
     aLimitedUserGetsOnlyWhatWorks,
     aKeyIsWrittenWithoutTheRightToRead,
+    aRefusedLeaseIsOpenedAgain,
     aLogoutEndsTheSession,
   ],
   undoKeepsTheWritesOfOthers,
