@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use pintle_node::RequiredPermission;
+use pintle_node::{AuthInfo, RequiredPermission};
 use pintle_proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus,
@@ -94,10 +94,11 @@ pub(super) async fn time_to_live(
     let header = Some(services.node.header());
     let permitted = match request.keys {
         true => {
-            services
-                .authorizer
-                .permit(&caller, RequiredPermission::ReadLeaseKeys(LeaseId(request.id)))
-                .await?
+            let required = RequiredPermission::ReadLeaseKeys(LeaseId(request.id));
+            let revision = services.node.auth().store().revision();
+            let user = services.authorizer.permit(&caller, required).await?;
+            // As in etcd, root's token may be older. Only a change during the call counts.
+            user.map(|user| AuthInfo { revision: revision.max(user.revision), ..user })
         }
         false => None,
     };

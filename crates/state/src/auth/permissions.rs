@@ -86,7 +86,9 @@ pub(crate) fn covers<'a>(
 }
 
 fn merge_ranges<'a>(permissions: impl Iterator<Item = &'a Permission>) -> Vec<(Bytes, RangeEnd)> {
+    // Old releases of etcd have stored permissions with the empty key. They permit nothing there.
     let mut ranges: Vec<(Bytes, RangeEnd)> = permissions
+        .filter(|permission| !permission.key.is_empty())
         .map(|permission| (permission.key.clone(), range_end_of(permission)))
         .filter(|(begin, end)| end.is_after(begin))
         .collect();
@@ -173,6 +175,12 @@ mod tests {
     fn a_permission_with_its_end_before_its_key_permits_nothing() {
         let role = role(&[permission(Type::Read, b"d", b"b")]);
         assert!(!reads(&role, "c", "") && !reads(&role, "d", ""));
+    }
+
+    #[test]
+    fn a_stored_permission_with_the_empty_key_permits_nothing() {
+        let role = role(&[permission(Type::Read, b"", b"\0"), permission(Type::Read, b"", b"z")]);
+        assert!(!reads(&role, "a", ""));
     }
 
     proptest! {
