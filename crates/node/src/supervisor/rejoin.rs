@@ -199,6 +199,11 @@ impl Rejoin {
         matches!(self.stage(), Some(Stage::Unserved(_)))
     }
 
+    /// Returns the id in the log, if that is of a learner that has not served.
+    fn unserved_id(&self) -> Option<u64> {
+        self.is_unserved().then(|| self.files.ids_in_log()).flatten().map(|(_, id)| id)
+    }
+
     /// Reads the db file. Returns `None` if it is missing or damaged, or has never served.
     fn read_old_data(&self) -> Result<Option<OldData>, Fatal> {
         let state = match open_db(&self.environment, &self.options) {
@@ -390,7 +395,8 @@ impl Rejoin {
     /// Takes the steps that change only the own files, and returns the next one that involves
     /// others.
     pub fn next_action(&mut self, policy: &Policy, answers: &Answers) -> Result<Action, Fatal> {
-        let now = self.environment.clock.now();
+        let added = policy.as_added(answers, self.unserved_id());
+        let (policy, now) = (added.as_ref().unwrap_or(policy), self.environment.clock.now());
         let has_listened = now >= *self.listens_since.get_or_insert(now) + LISTENING_TIME;
         self.data_state = match answers.stranger_with_data() {
             None if answers.quorum.is_err() && has_listened => DataState::Empty,
@@ -412,10 +418,9 @@ impl Rejoin {
             )));
         }
         loop {
-            let unserved_ids = self.is_unserved().then(|| self.files.ids_in_log()).flatten();
             let local = Local {
                 marker: self.marker.as_ref(),
-                unserved_id: unserved_ids.map(|(_, id)| id),
+                unserved_id: self.unserved_id(),
                 updated: self.updated,
                 may_replace: self.options.rejoin.is_automatic,
                 may_return: self.options.rejoin.if_removed,

@@ -49,6 +49,26 @@ impl Policy {
         self.initial_members.as_ref().is_some_and(|founders| !founders.iter().any(is_founder))
     }
 
+    /// Returns the policy with the peer URLs of an entry that was added for this member in another
+    /// spelling, such as a name for its address. All of them must lead to this very process. The
+    /// entry must never have started, unless with the log that the member has.
+    pub(super) fn as_added(&self, answers: &Answers, unserved_id: Option<u64>) -> Option<Policy> {
+        if answers.lists().any(|list| list.member_at(&self.peer_urls).is_some()) {
+            return None;
+        }
+        let leads_here = |url: &String| {
+            let status = answers.status_at(std::slice::from_ref(url));
+            status.is_some_and(|status| status.process_id == self.process_id)
+        };
+        let is_own = |entry: &&Member| {
+            let is_free = !entry.is_started() || Some(entry.id.0) == unserved_id;
+            is_free && !entry.peer_urls.is_empty() && entry.peer_urls.iter().all(leads_here)
+        };
+        let served = answers.lists().filter(|list| list.has_served());
+        let entry = served.flat_map(|list| &list.members).find(is_own)?;
+        Some(Policy { peer_urls: entry.peer_urls.clone(), ..self.clone() })
+    }
+
     /// Returns the id of the cluster that this member may form.
     pub fn initial_cluster_id(&self) -> Option<u64> {
         let members = self.initial_members.as_ref()?;

@@ -216,6 +216,22 @@ fn an_unused_id_is_taken_only_by_the_process_that_the_others_reach() {
 }
 
 #[test]
+fn an_entry_in_another_spelling_is_taken_only_if_it_is_unused_and_leads_to_this_process() {
+    for (name, process_id, action) in
+        [("", PROCESS, "Start(Join"), ("", 99, "Refuse"), ("m1", PROCESS, "Refuse")]
+    {
+        let (mut case, url) = (Case::new(), "http://m1.test:2380".to_owned());
+        let (id, name, peer_urls) = (MemberId(99), name.to_owned(), vec![url.clone()]);
+        let client_urls = if name.is_empty() { Vec::new() } else { peer_urls.clone() };
+        case.list.members[0] = Member { id, name, peer_urls, client_urls, is_learner: true };
+        case.at_urls[1].list = Some(case.list.clone());
+        case.at_urls.push(Answer { url, ..case.at_urls[0].clone() });
+        case.set_status(3, |status| status.process_id = process_id);
+        assert_says(&case.act(&mut case.open()), action, "");
+    }
+}
+
+#[test]
 fn an_alarm_stops_a_replacement_only_if_its_member_may_run() {
     let mut case = Case::new();
     case.corrupt = vec![case.list.members[0].id, case.list.members[1].id, MemberId(99)];
