@@ -65,13 +65,10 @@ pub(crate) fn list_root(
 }
 
 /// Returns whether the target has a run of the same cluster that has begun later than this one. It
-/// takes one request.
+/// takes one request for a short page.
 pub fn has_later_run(store: &Store, run: RunId) -> Result<bool, Error> {
-    let (start, mut next) = (after_directory(&format!("{ROOT}/{run}")), None);
-    store.list(ROOT, &start, &mut |name| {
-        next = RunId::of_object(&name).filter(|_| name > start);
-        if name > start { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
+    let next = store.next_name(ROOT, &after_directory(&format!("{ROOT}/{run}")))?;
+    let next = next.and_then(|name| RunId::of_object(&name));
     Ok(next.is_some_and(|next| next.cluster_id == run.cluster_id))
 }
 

@@ -124,6 +124,16 @@ impl Store {
         self.target.list(directory, start, visit).map_err(failure("list", directory))
     }
 
+    /// Returns the first name after `start` in a directory.
+    pub(crate) fn next_name(&self, directory: &str, start: &str) -> Result<Option<String>, Error> {
+        let mut next = None;
+        let listed = self.target.list_first(directory, start, &mut |name| {
+            next = Some(name).filter(|name| name.as_str() > start);
+            if next.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        listed.map_err(failure("list", directory)).map(|()| next)
+    }
+
     /// Like [`Store::list`], but returns all names.
     pub(crate) fn names(&self, directory: &str, start: &str) -> Result<Vec<String>, Error> {
         list_names(&*self.target, directory, start).map_err(failure("list", directory))

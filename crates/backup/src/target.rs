@@ -13,6 +13,10 @@ pub trait Target: Send + Sync + std::fmt::Debug {
     /// Passes the names of the objects below a directory to `visit`, about in their order, until
     /// that breaks. It may leave out names that are not after `start`.
     fn list(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()>;
+    /// Like [`Target::list`], for a caller that needs only the first names.
+    fn list_first(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()> {
+        self.list(directory, start, visit)
+    }
     /// Deletes objects, about in their order. Missing ones are no error.
     fn delete(&self, names: &[String]) -> io::Result<()>;
     /// Returns whether a directory is known to be missing, if asking costs no request. A mount can

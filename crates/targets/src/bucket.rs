@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::{Error, ObjectStoreExt as _};
+use object_store::{Error, ObjectStore as _, ObjectStoreExt as _};
 use pintle_backup::{Target, Visitor};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
@@ -28,6 +28,8 @@ use crate::url::BucketUrl;
 const MAX_ERROR_CHARS: usize = 600;
 /// The number of objects that are deleted at the same time.
 const PARALLEL_DELETES: usize = 8;
+/// The size of a page of which only the first names are needed. The usual one has 1,000 or more.
+const SHORT_PAGE_NAMES: usize = 10;
 
 #[derive(Debug)]
 pub(crate) struct Bucket {
@@ -83,6 +85,17 @@ impl Target for Bucket {
             }
             Ok(())
         })
+    }
+
+    fn list_first(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()> {
+        let page = self.client.list_page(directory, start, SHORT_PAGE_NAMES);
+        let (names, has_more) = self.run(page)?;
+        let last = names.last().map_or(start, |last| last.as_str().max(start)).to_owned();
+        // Some stores ignore the start.
+        match names.into_iter().try_for_each(&mut *visit).is_continue() && has_more {
+            true => self.list(directory, &last, visit),
+            false => Ok(()),
+        }
     }
 
     fn delete(&self, names: &[String]) -> io::Result<()> {

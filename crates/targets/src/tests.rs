@@ -111,6 +111,44 @@ fn names_that_the_client_cannot_parse_are_left_out_of_a_listing() {
 }
 
 #[test]
+fn the_first_names_take_one_short_page_unless_the_store_ignores_the_start() {
+    macro_rules! page {
+        ($key:literal) => {
+            concat!(
+                "<ListBucketResult><NextContinuationToken>more</NextContinuationToken><Contents>",
+                "<LastModified>2026-01-01T00:00:00Z</LastModified><Size>1</Size><Key>",
+                $key,
+                "</Key></Contents></ListBucketResult>"
+            )
+        };
+    }
+    let mock =
+        Mock::start(&[page!("p/v1/c"), page!("p/v1/a"), page!("p/v1/c")].map(|it| (200, it)));
+    let target = mock.open("s3://b/p?", &KEYS).unwrap();
+    for request_count in [1, 2] {
+        let mut last = String::new();
+        let mut visit = |name| {
+            last = name;
+            if last.as_str() > "v1/b" { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        target.list_first("v1", "v1/b", &mut visit).unwrap();
+        assert_eq!(last, "v1/c");
+        mock.expect(&["max-keys=10 ", "prefix=p%2Fv1%2F", "start-after=p%2Fv1%2Fb"]);
+        assert_eq!(1 + mock.requests.try_iter().count(), request_count);
+    }
+}
+
+#[test]
+fn a_deletion_in_azure_is_a_batch_whose_right_is_named() {
+    let mock = Mock::start(&[(403, "")]);
+    let variables = [("AZURE_STORAGE_ACCOUNT", "a"), ("AZURE_STORAGE_KEY", "a2V5")];
+    assert!(mock.open("az://c/p?", &variables).unwrap().delete(&["a".to_owned()]).is_err());
+    mock.expect(&["comp=batch"]);
+    let [.., to_delete] = TargetUrl::parse("az://c/p").unwrap().needed_rights();
+    assert!(to_delete.contains("/containers/write"), "{to_delete}");
+}
+
+#[test]
 fn a_file_with_keys_is_read_again_when_it_changes() {
     let (mock, dir) = (Mock::start(&[(200, ""); 3]), TempDir::new("credentials"));
     let keys = |id| format!("[prod]\naws_access_key_id = {id}\naws_secret_access_key = secret\n");

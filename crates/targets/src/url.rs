@@ -126,9 +126,16 @@ impl TargetUrl {
             Self::Directory(_) => ("this user the right to ", ["write", "read", "read", "write"]),
             Self::Bucket(url) => match url.cloud {
                 Cloud::S3 => ("s3:", ["PutObject", "ListBucket", "GetObject", "DeleteObject"]),
+                // Deletions are sent as a batch, which needs a right for the container.
                 Cloud::Azure => (
-                    "Microsoft.Storage/storageAccounts/blobServices/containers/blobs/",
-                    ["write", "read", "read", "delete"],
+                    "Microsoft.Storage/storageAccounts/blobServices/containers/",
+                    [
+                        "blobs/write",
+                        "blobs/read",
+                        "blobs/read",
+                        "blobs/delete and Microsoft.Storage/storageAccounts/blobServices/\
+                         containers/write, as the role Storage Blob Data Contributor does",
+                    ],
                 ),
                 Cloud::Google => ("storage.objects.", ["create", "list", "get", "delete"]),
             },

@@ -6,6 +6,7 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::list::PaginatedListStore;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use super::aws_profile;
@@ -56,11 +57,16 @@ const AZURE_LOGINS: [Login<AzureConfigKey>; 6] = {
 /// The last one only chooses an identity of the machine.
 const AZURE_EXPLICIT_LOGINS: usize = 5;
 
+/// The client of a cloud, which can also list a single page.
+pub(crate) trait CloudStore: ObjectStore + PaginatedListStore {}
+
+impl<Store: ObjectStore + PaginatedListStore> CloudStore for Store {}
+
 /// Returns the client for a bucket. It sends nothing yet.
 pub(crate) fn connect(
     url: &BucketUrl,
     variables: Variables<'_>,
-) -> Result<Arc<dyn ObjectStore>, String> {
+) -> Result<Arc<dyn CloudStore>, String> {
     let bundle = || variables("AWS_CA_BUNDLE").filter(|_| url.cloud == Cloud::S3);
     let connector = Connector::new(url.cacert.clone().or_else(bundle).as_deref())?;
     match url.cloud {
@@ -74,7 +80,7 @@ fn connect_s3(
     url: &BucketUrl,
     variables: Variables<'_>,
     connector: Connector,
-) -> Result<Arc<dyn ObjectStore>, String> {
+) -> Result<Arc<dyn CloudStore>, String> {
     let mut builder = AmazonS3Builder::new().with_bucket_name(&url.bucket).with_retry(retries());
     for (key, value) in s3_login(url, variables)? {
         builder = builder.with_config(key, value);
@@ -133,7 +139,7 @@ fn connect_azure(
     url: &BucketUrl,
     variables: Variables<'_>,
     connector: Connector,
-) -> Result<Arc<dyn ObjectStore>, String> {
+) -> Result<Arc<dyn CloudStore>, String> {
     let account = AZURE_ACCOUNT.into_iter().find_map(variables);
     let account = account.ok_or("there is no account: set AZURE_STORAGE_ACCOUNT")?;
     let builder = MicrosoftAzureBuilder::new().with_container_name(&url.bucket);
@@ -159,7 +165,7 @@ fn connect_google(
     url: &BucketUrl,
     variables: Variables<'_>,
     connector: Connector,
-) -> Result<Arc<dyn ObjectStore>, String> {
+) -> Result<Arc<dyn CloudStore>, String> {
     let failed = |error: &dyn std::fmt::Display| format!("{GOOGLE_FILE}: {error}");
     let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(&url.bucket);
     match variables(GOOGLE_FILE) {
