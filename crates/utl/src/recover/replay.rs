@@ -29,6 +29,7 @@ pub(super) struct Content {
     pub(super) has_leases: bool,
     pub(super) has_v2_keys: bool,
     pub(super) is_auth_enabled: bool,
+    pub(super) root_has_password: bool,
 }
 
 /// Loads the state and applies the entries that it lacks. `after_entry` may commit them.
@@ -61,6 +62,7 @@ pub(super) fn replay(
         has_leases: !views.leases.list().is_empty(),
         has_v2_keys: views.v2_tree.reader().has_client_nodes(),
         is_auth_enabled: views.auth.is_enabled(),
+        root_has_password: !views.auth.stored_password("root").is_empty(),
         ..content
     };
     Ok((state, content))

@@ -164,9 +164,13 @@ impl Survey {
         let (name, join) = (quote_for_shell(&options.name), quote_for_shell(&urls.join(",")));
         let wal_dir = options.wal_dir.as_ref().map(|dir| format!(" --wal-dir {}", path(dir)));
         let (data_dir, wal_dir) = (path(&options.data_dir), wal_dir.unwrap_or_default());
-        let auth = match content.is_auth_enabled {
-            true => " --join-user root --join-password-file FILE",
-            false => "",
+        let (auth, login) = match (content.is_auth_enabled, content.root_has_password) {
+            (false, _) => ("", ""),
+            (true, true) => (
+                " --join-user root --join-password-file FILE",
+                " A member whose --join-cert has the role root needs no user.",
+            ),
+            (true, false) => ("", " Each logs in with its --join-cert, which needs the role root."),
         };
         let is_other = |member: &&Member| {
             member.name != options.name && !member.peer_urls.iter().any(|it| urls.contains(&&**it))
@@ -195,7 +199,11 @@ impl Survey {
                 vec![format!("pintle --name {name} --data-dir {data_dir}{wal_dir}{v2}")],
             ),
             step(
-                "Start each other member with an empty directory, and its other options as before:",
+                &format!(
+                    "Start each other member with an empty directory, and its other options as \
+                     before.{login} With a config file, write the options into it, because flags \
+                     are ignored:"
+                ),
                 joins,
             ),
         ];
