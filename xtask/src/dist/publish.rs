@@ -8,6 +8,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
@@ -18,6 +19,9 @@ use crate::command::{output_of, run_command};
 
 /// The signed record of origin, which the workflow copies into the output directory.
 pub(super) const PROVENANCE: &str = "provenance.sigstore.json";
+
+/// The number of further attempts to push the chart, with pauses that double.
+const CHART_RETRIES: u32 = 3;
 
 /// Publishes the files of `cargo xtask dist release`. `path` is a `PATH` with skopeo, Helm and gh.
 pub(super) fn run(repository: &Repository, output: &Path, path: &OsStr) -> anyhow::Result<()> {
@@ -100,5 +104,17 @@ fn push(tool: impl Fn(&str) -> Command, repository: &Repository) -> anyhow::Resu
         skopeo.arg(format!("oci-archive:{}", image_file(variant)));
         run_command(skopeo.arg(format!("docker://{}:{tag}", repository.image())))?;
     }
-    run_command(tool("helm").args(["push", &format!("pintle-{VERSION}.tgz"), &repository.charts()]))
+    // Helm has no flag like that of skopeo.
+    let arguments = ["push", &format!("pintle-{VERSION}.tgz"), &repository.charts()];
+    let push_chart = || run_command(tool("helm").args(arguments));
+    (0..CHART_RETRIES).fold(push_chart(), |pushed, retry| {
+        pushed.or_else(|_| {
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "a registry gives no sign of its return"
+            )]
+            std::thread::sleep(Duration::from_secs(1 << retry));
+            push_chart()
+        })
+    })
 }

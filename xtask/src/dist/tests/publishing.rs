@@ -34,7 +34,9 @@ tls="HOME='$PWD' SSL_CERT_FILE='$PWD/tls.crt'"
 script skopeo . "$tls exec '$SKOPEO' \"\$@\""
 # There is no cluster, so an installation prints its objects, and must be told that it is new.
 template='shift; set -- template --set auth.peer.secureTransport=true "$@"'
-script helm . "[ \$1 != install ] || { $template; }; $tls exec '$HELM' \"\$@\""
+# The first push fails, as when the registry is away for a moment.
+stumble="[ \$1 != push ] || ! mkdir '$PWD/stumbled' 2>/dev/null || exit 1"
+script helm . "$stumble; [ \$1 != install ] || { $template; }; $tls exec '$HELM' \"\$@\""
 script docker . 'skopeo inspect --config "docker://$3"'
 script sudo . 'if [ $1 = apt ]; then dpkg-deb --info "$3"; else rpm -qp --nosignature "$3"; fi'
 script gh . "release='$PWD/site'/\${GH_REPO#http://*/}/releases/download/\$3; tag='$PWD/tag'"'
