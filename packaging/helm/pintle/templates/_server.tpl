@@ -32,6 +32,7 @@
 "new" if the pods may form a cluster, otherwise "existing". Once all pods were ready, they have had data, and a new
 cluster would hide its loss, unless there are no volumes or no other members, or a snapshot or backup is to be restored.
 Some of the pods can be ready before the cluster has formed, and none may be during an outage.
+With backup.initialUrl, the pods never form an empty cluster, and "existing" would only prevent the restore.
 */}}
 {{- define "pintle.initialClusterState" -}}
 {{- include "pintle.readExisting" . -}}
@@ -42,7 +43,11 @@ Some of the pods can be ready before the cluster has formed, and none may be dur
 {{- $hasData := and (or $wasExisting $areAllReady) .Values.persistence.enabled
   (gt (int .Values.replicaCount) 1) (not .Values.startFromSnapshot.enabled)
   (not (include "pintle.backup" . | fromYaml).initialUrl) -}}
+{{- if and (include "pintle.backup" . | fromYaml).initialUrl (not .Values.command) -}}
+new
+{{- else -}}
 {{- .Values.initialClusterState | default (empty $hasData | ternary "new" "existing") -}}
+{{- end -}}
 {{- end -}}
 
 {{/* Whether the chart or cert-manager creates the certificates: (dict "context" $ "kind" "client"). */}}

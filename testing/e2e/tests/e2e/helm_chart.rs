@@ -133,6 +133,26 @@ fn alerts_select_the_pods_of_the_release_and_link_to_the_manual() {
 
 #[test]
 #[ignore = "needs Helm"]
+fn the_values_for_argo_cd_let_pods_restore_their_backup_and_cause_no_difference() {
+    let chart = Chart::find("helm-argo");
+    for (values, state) in [
+        ("replicaCount=3", "existing"),
+        ("backup.initialUrl=s3://b", "new"),
+        // Without the chart's script, nothing would restore the backup.
+        ("backup.initialUrl=s3://b,command={etcd}", "existing"),
+    ] {
+        let objects = chart.render(&["--set=initialClusterState=existing", "--set", values]);
+        let settings =
+            find(&objects, "ConfigMap", "etcd-scripts")["data"]["cluster.env"].to_string();
+        assert!(settings.contains(&format!("CLUSTER_STATE='{state}'")), "{values}: {settings}");
+        // Kubernetes adds these fields.
+        let claim = &find(&objects, "StatefulSet", "etcd")["spec"]["volumeClaimTemplates"][0];
+        assert_eq!([&claim["apiVersion"], &claim["kind"]], ["v1", "PersistentVolumeClaim"]);
+    }
+}
+
+#[test]
+#[ignore = "needs Helm"]
 fn contradictory_values_are_named() {
     let chart = Chart::find("helm-contradictions");
     let cases = [
