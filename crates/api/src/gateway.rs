@@ -9,10 +9,11 @@
 //! process, without a gRPC connection. When a client disconnects, its call is dropped.
 //!
 //! Files in reading order: `host`, `paths`, `headers`, `json_values`, `call`, `stream`,
-//! `call_counter`, `reply`, `large_reply`, `websocket`.
+//! `call_counter`, `reply`, `error_format`, `large_reply`, `websocket`.
 
 mod call;
 mod call_counter;
+mod error_format;
 mod headers;
 mod host;
 mod json_values;
@@ -29,6 +30,7 @@ use http::{Method, Response};
 use crate::http_body::{HttpBody, Request};
 use crate::status::{Code, Status};
 
+pub(crate) use error_format::ErrorFormat;
 pub(crate) use host::GatewayHost;
 
 /// Returns whether the gateway serves a path.
@@ -47,15 +49,17 @@ pub(crate) async fn answer<H: GatewayHost>(host: &Arc<H>, request: Request) -> R
 async fn post<H: GatewayHost>(host: &Arc<H>, mut request: Request) -> Response<HttpBody> {
     let method = headers::method_override(&request.parts);
     let Some(route) = paths::route(request.parts.uri.path()) else {
-        return reply::error_response(&Status::new(Code::NotFound, "Not Found"));
+        return host.error_format().response(&Status::new(Code::NotFound, "Not Found"));
     };
     if *method.as_ref().unwrap_or(&request.parts.method) != Method::POST {
-        return reply::error_response(&Status::new(Code::Unimplemented, "Method Not Allowed"));
+        return host
+            .error_format()
+            .response(&Status::new(Code::Unimplemented, "Method Not Allowed"));
     }
     if method.is_some() {
         // grpc-gateway parses the form first, which leaves an empty body.
         request.body = crate::http_body::empty_body();
     }
     let outcome = call::answer(host, route, request).await;
-    outcome.unwrap_or_else(|status| reply::error_response(&status))
+    outcome.unwrap_or_else(|status| host.error_format().response(&status))
 }

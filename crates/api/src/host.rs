@@ -9,6 +9,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::budget::Account;
+use crate::client_certificates::ClientCertificates;
 use crate::connection_info::ListenerKind;
 use crate::http_body::{HttpBody, Request};
 use crate::limits::Keepalive;
@@ -28,6 +29,14 @@ pub trait Host: Sized + Send + Sync + 'static {
     fn keepalive(&self) -> Keepalive;
     /// Returns the signal that is set when the server stops.
     fn stop(&self) -> &watch::Sender<bool>;
+    /// Returns a receiver of whether clients must wait for the end of the start; `None` for never.
+    fn holds_clients(&self) -> Option<watch::Receiver<bool>> {
+        None
+    }
+    /// Returns the table for the certificates of clients, if the host keeps one.
+    fn client_certificates(&self) -> Option<&ClientCertificates> {
+        None
+    }
     /// Completes when the streams of a server that has begun to stop must end.
     fn stream_grace(&self) -> BoxFuture<()> {
         Box::pin(std::future::ready(()))

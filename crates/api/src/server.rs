@@ -250,7 +250,11 @@ fn start_task<H: Host>(
                     _ = stop.wait_for(|stop| *stop) => None,
                     secured = handshake => secured,
                 };
-                if let Some(AcceptedStream { stream, is_tls, common_name }) = secured {
+                if let Some(AcceptedStream { stream, is_tls, certificate }) = secured {
+                    let address = peer.map(|peer| peer.ip().to_canonical());
+                    let listed = host.client_certificates().zip(certificate.as_deref());
+                    let _listed = listed.map(|(table, it)| table.add(it, address));
+                    let common_name = certificate.map(|it| Arc::from(it.common_name));
                     // A WebSocket outlives `info`.
                     let counted = Arc::new(counted);
                     let info = ConnectionInfo {

@@ -25,10 +25,12 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use pintle_node::Node;
 use pintle_proto::Message;
+use pintle_proto::pintlepb::MemberSettings;
 use tokio::sync::watch::Sender;
 
 use crate::auth::{Auth, Authorizer};
 use crate::budget::Budget;
+use crate::client_certificates::ClientCertificates;
 use crate::limits::Limits;
 use crate::metrics::{ClientMetrics, WatchMetrics};
 use crate::ops::Router;
@@ -54,6 +56,11 @@ pub struct Services {
     watch_limits: Arc<WatchLimits>,
     quotas: OnceLock<Quotas>,
     backup_handlers: OnceLock<BackupHandlers>,
+    /// Returns the settings for `Report`. It reads files.
+    settings: OnceLock<Box<dyn Fn() -> MemberSettings + Send + Sync>>,
+    client_certificates: ClientCertificates,
+    /// Set while clients wait for the end of the start.
+    holds_clients: Sender<bool>,
     /// The status that the gRPC health service reports.
     serving: Sender<bool>,
     /// Set when the member stops.

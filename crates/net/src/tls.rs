@@ -37,6 +37,7 @@ mod odd_server_name;
 mod presented;
 mod problems;
 mod reloading;
+mod revocation_list;
 mod self_signed;
 mod server;
 #[cfg(test)]

@@ -203,6 +203,11 @@ impl Healer {
         self.rejoin.can_restart()
     }
 
+    /// Returns whether the client URLs say that the member waits.
+    pub(crate) fn has_waiting_room(&self) -> bool {
+        self.waiting_room.is_some()
+    }
+
     /// Ends the answers at the client URLs that say that the member waits.
     pub(crate) fn leave_waiting_room(&mut self) {
         self.waiting_room = None;

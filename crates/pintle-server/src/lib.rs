@@ -50,6 +50,7 @@ mod part_options;
 #[doc(hidden)]
 pub mod program;
 mod quota_file;
+mod reported_settings;
 mod run;
 mod span_exporter;
 mod start;

@@ -16,6 +16,7 @@ use crate::certificates::{self, TlsSide};
 pub(crate) struct MemberListeners {
     peer: Vec<(BoundSocket, Security)>,
     client: Vec<ClientListener>,
+    opened: Vec<OpenListener>,
     metrics: Vec<(BoundSocket, Security)>,
     /// The URLs of the options, with the actual ports.
     pub(crate) urls: Listen,
@@ -29,6 +30,14 @@ struct ClientListener {
     socket: BoundSocket,
     security: Security,
     kind: ListenerKind,
+    traffic: &'static str,
+}
+
+/// A client listener that accepts connections, and is not logged yet.
+#[derive(Debug)]
+struct OpenListener {
+    address: String,
+    security: Security,
     traffic: &'static str,
 }
 
@@ -57,7 +66,8 @@ impl MemberListeners {
         let client_tls = certificates::listener_tls_info(config, TlsSide::Client)?;
         let client = bind_clients(&mut listen, &client_tls)?;
         let metrics = bind_metrics(&mut listen, &client_tls)?;
-        Ok(MemberListeners { peer, client, metrics, urls: listen, peer_tls, client_tls })
+        let opened = Vec::new();
+        Ok(MemberListeners { peer, client, opened, metrics, urls: listen, peer_tls, client_tls })
     }
 
     /// Returns the sockets that are not served yet.
@@ -105,25 +115,28 @@ impl MemberListeners {
         Ok(addresses)
     }
 
-    /// Serves clients.
-    pub(crate) fn serve_clients(&mut self, server: &Server) -> Result<(), anyhow::Error> {
+    /// Accepts the connections of clients, unless that is done. They wait for the member.
+    pub(crate) fn open_clients(&mut self, server: &Server) -> Result<(), anyhow::Error> {
         check_descriptor_limit()?;
         for ClientListener { socket, security, kind, traffic } in self.client.drain(..) {
-            let (plain, secure) = match &security {
-                Security::Plain => (true, false),
-                Security::Tls(_) => (false, true),
-                Security::Either(_) => (true, true),
-            };
-            let address =
-                server.open(socket, ConnectionLimit::Clients, kind, security)?.to_string();
+            let address = server.open(socket, ConnectionLimit::Clients, kind, security.clone())?;
+            self.opened.push(OpenListener { address: address.to_string(), security, traffic });
+        }
+        Ok(())
+    }
+
+    /// Serves clients, and logs that as etcd does.
+    pub(crate) fn serve_clients(&mut self, server: &Server) -> Result<(), anyhow::Error> {
+        self.open_clients(server)?;
+        for OpenListener { address, security, traffic } in self.opened.drain(..) {
             tracing::info!("ready to serve client requests");
             let serving = |message: &str| {
                 tracing::info!(traffic, address, "{message}");
             };
-            if plain {
+            if !matches!(security, Security::Tls(_)) {
                 serving("serving client traffic insecurely; this is strongly discouraged!");
             }
-            if secure {
+            if !matches!(security, Security::Plain) {
                 serving("serving client traffic securely");
             }
         }

@@ -1,21 +1,26 @@
-//! The metrics of the build and of the certificates.
+//! The metrics of the build, of the options and of the certificates.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use pintle_config::MemberConfig;
 use pintle_net::{CertificateFiles, Validity};
+use pintle_node::AutoCompaction;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{GaugeVec, IntGauge, Opts, Registry};
 
 use crate::version;
 
-/// Adds these metrics to the registry of a member with these TLS files.
-pub(crate) fn register(registry: &Registry, files: &CertificateFiles) {
+/// Adds these metrics to the registry of a member.
+pub(crate) fn register(registry: &Registry, config: &MemberConfig) {
     let build = Opts::new("pintle_build_info", "Always 1, with the version and commit of pintle.")
         .const_label("version", version::PINTLE)
         .const_label("commit", version::GIT_SHA);
     pintle_api::register_metric(registry, IntGauge::with_opts(build)).set(1);
-    pintle_api::register_metric(registry, CertificateMetrics::new(files));
+    pintle_api::register_metric(registry, CertificateMetrics::new(config.tls.files()));
+    let compacts = IntGauge::new("pintle_auto_compaction", "1 if old revisions are compacted.");
+    let is_on = config.compaction.auto != AutoCompaction::Off;
+    pintle_api::register_metric(registry, compacts).set(is_on.into());
 }
 
 /// Looks at the certificate files at each scrape.

@@ -16,7 +16,8 @@ use crate::{Config, Error, Member};
 pub fn start(settings: Settings) -> Result<Member, Error> {
     // This link also leads to the running program after its file was replaced.
     let program = Some("/proc/self/exe".into());
-    let bound = BoundMember { program, ..BoundMember::new(&settings)? };
+    let config_file = settings.path.clone();
+    let bound = BoundMember { program, config_file, ..BoundMember::new(&settings)? };
     Member::spawn(Config { settings }, bound).inspect_err(log_start_failure)
 }
 

@@ -19,7 +19,10 @@ use crate::healing::Healer;
 use crate::listeners::url_strings;
 use crate::part_options::{access, limits, node_options};
 use crate::start::BoundMember;
-use crate::{Error, StopReason, audit_log, bootstrap, certificates, metrics, span_exporter};
+use crate::{
+    Error, StopReason, audit_log, bootstrap, certificates, metrics, reported_settings,
+    span_exporter,
+};
 
 /// Longest time for calls in progress to finish when the member stops, in addition to two election
 /// timeouts.
@@ -140,12 +143,9 @@ fn run_parts(
     mut healer: Option<&mut Healer>,
     owner: &mut Owner,
 ) -> Result<End, Error> {
-    let BoundMember { config, listeners, program, .. } = member;
     owner.phase.send_replace(Phase::Joining);
-    log_listen_urls(config, running.node().header().member_id);
-    let services = Services::new(running.node().clone(), limits(config), access(config), auth);
-    metrics::register(running.node().metrics_registry(), config.tls.files());
-    running.node().set_slow_request_threshold(config.slow_request_log_duration);
+    let services = services(member, running.node(), auth);
+    let BoundMember { config, listeners, program, .. } = member;
     let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
     let spans = span_exporter::start(config, &services).map_err(as_kind(Error::Config))?;
     #[cfg(feature = "console")]
@@ -202,6 +202,18 @@ fn run_parts(
     end
 }
 
+/// Creates the services of a member. Its clients wait until it is ready.
+fn services(member: &BoundMember, node: &Node, auth: pintle_api::Auth) -> Arc<Services> {
+    let BoundMember { config, .. } = member;
+    log_listen_urls(config, node.header().member_id);
+    let services = Services::new(node.clone(), limits(config), access(config), auth);
+    services.hold_clients();
+    reported_settings::serve(member, &services);
+    metrics::register(node.metrics_registry(), config);
+    node.set_slow_request_threshold(config.slow_request_log_duration);
+    services
+}
+
 /// Closes the files of a member whose servers have stopped. Returns the final reason.
 fn stop_node(
     running: Running,
@@ -247,6 +259,9 @@ async fn serve(
         std::future::pending::<!>().await
     };
     let ready = async {
+        if !healer.as_ref().is_some_and(|(healer, _)| healer.has_waiting_room()) {
+            listeners.open_clients(server).map_err(as_kind(Error::Listen))?;
+        }
         join(config, running).await?;
         let mut serve_clients = || {
             services.announce();

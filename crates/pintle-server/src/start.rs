@@ -26,6 +26,8 @@ pub(crate) struct BoundMember {
     pub(crate) quota_file: Option<QuotaFile>,
     /// The program `pintle`, if the member runs in that and not in another one.
     pub(crate) program: Option<std::path::PathBuf>,
+    /// The config file of that program. Another one may have changed the options of its file.
+    pub(crate) config_file: Option<std::ffi::OsString>,
 }
 
 impl BoundMember {
@@ -36,7 +38,7 @@ impl BoundMember {
         let quota_file = open_quota_file(&config).inspect_err(log_start_failure)?;
         let listeners = bind(&config).inspect_err(log_start_failure)?;
         let process_id = pintle_env::Random::from_os().next_u64();
-        Ok(Self { config, listeners, process_id, quota_file, program: None })
+        Ok(Self { config, listeners, process_id, quota_file, program: None, config_file: None })
     }
 
     /// Finds the cluster to form or join, and the way to dial its members. Logs its error.

@@ -267,6 +267,7 @@ fn all_calls() -> Vec<(&'static str, Bytes)> {
         ("pintlepb.Monitor/Usage", none()),
         ("pintlepb.Monitor/Quotas", none()),
         ("pintlepb.Monitor/Process", none()),
+        ("pintlepb.Monitor/Report", none()),
         ("pintlepb.Backup/BackupNow", none()),
         ("pintlepb.Backup/BackupList", none()),
         ("pintlepb.Backup/BackupClaim", none()),

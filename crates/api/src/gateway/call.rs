@@ -16,7 +16,7 @@ use super::host::GatewayHost;
 use super::json_values::JsonValues;
 use super::paths::Route;
 use super::stream::{self, RequestSource, StreamCall};
-use super::{headers, large_reply, reply};
+use super::{ErrorFormat, headers, large_reply, reply};
 use crate::budget::{LargeRequest, RequestTurn, SMALL_BYTES};
 use crate::error;
 use crate::http_body::{HttpBody, Request};
@@ -67,7 +67,9 @@ pub(super) async fn answer<H: GatewayHost>(
             let mut turn = rpc.queue_request(&caller, large_request);
             let message = match first_message(&mut values, &mut turn).await {
                 // Reading the rest would make the kernel enlarge the socket's buffer.
-                Err(Error::TooManyRequests) if !is_http2 => return Ok(refusal()),
+                Err(Error::TooManyRequests) if !is_http2 => {
+                    return Ok(refusal(host.error_format()));
+                }
                 Err(error) => Err(error.into()),
                 Ok(message) => message,
             };
@@ -96,7 +98,7 @@ pub(super) async fn answer<H: GatewayHost>(
     let client_gone = request.client_gone;
     let stream_call = StreamCall { route, rpc, handler, caller, source, deadline, client_gone };
     let response = stream::open(host, stream_call).await;
-    Ok(response.unwrap_or_else(|status| reply::stream_error_response(&status)))
+    Ok(response.unwrap_or_else(|status| host.error_format().stream_response(&status)))
 }
 
 /// Returns the size of a body, if it is known. Its first bytes are read before, so that a client
@@ -126,8 +128,8 @@ fn max_buffered_bytes(is_http2: bool, caller: &Caller) -> usize {
 }
 
 /// Returns the response to a request over HTTP/1 whose body is left unread.
-fn refusal() -> Response<HttpBody> {
-    let mut response = reply::error_response(&Error::TooManyRequests.into());
+fn refusal(format: ErrorFormat) -> Response<HttpBody> {
+    let mut response = format.response(&Error::TooManyRequests.into());
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }

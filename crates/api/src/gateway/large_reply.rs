@@ -38,7 +38,7 @@ pub(super) fn body<H: GatewayHost>(
         let (part, state) = match encoded.await.transpose()? {
             Ok((part, parts)) => (part, Some((host, parts))),
             // The status is sent already. No client takes the body for valid JSON.
-            Err(status) => (reply::error_line(&status), None),
+            Err(status) => (host.error_format().line(&status), None),
         };
         Some((Ok(Frame::data(part)), state))
     });

@@ -17,9 +17,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::call_counter::CallCounter;
 use super::json_values::JsonValues;
 use super::paths::Route;
-use super::reply;
+use super::{ErrorFormat, GatewayHost, reply};
 use crate::error;
-use crate::host::Host;
 use crate::http_body::HttpBody;
 use crate::metrics::RpcMetrics;
 use crate::rpc::{BoxFuture, Caller, Replies, Requests, Rpc, Streaming, until_leader_lost};
@@ -49,7 +48,7 @@ pub(super) enum RequestSource {
 }
 
 /// Starts a stream and waits for its first message. An error before that becomes the HTTP status.
-pub(super) async fn open<H: Host>(
+pub(super) async fn open<H: GatewayHost>(
     host: &Arc<H>,
     call: StreamCall<H>,
 ) -> Result<Response<HttpBody>, Status> {
@@ -88,6 +87,7 @@ pub(super) async fn open<H: Host>(
         messages: VecDeque::new(),
         error: None,
         schema: route.response,
+        error_format: host.error_format(),
     };
     match poll_fn(|cx| stream.poll_message(cx)).await {
         Some(Ok(message)) => {
@@ -111,6 +111,7 @@ struct JsonStream {
     /// Written after the last message.
     error: Option<Status>,
     schema: &'static Schema,
+    error_format: ErrorFormat,
 }
 
 struct ActiveCall {
@@ -132,7 +133,7 @@ impl Body for JsonStream {
     ) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         let Some(message) = ready!(self.poll_message(cx)) else { return Poll::Ready(None) };
         let line = message.and_then(|message| reply::result_line(self.schema, &message));
-        let line = line.unwrap_or_else(|status| reply::error_line(&status));
+        let line = line.unwrap_or_else(|status| self.error_format.line(&status));
         Poll::Ready(Some(Ok(Frame::data(line))))
     }
 }

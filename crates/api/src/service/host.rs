@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
-use pintle_node::Node;
-use prometheus::Registry;
+use pintle_env::{Clock as _, RealClock};
+use pintle_node::{Node, Version};
+use pintle_proto::pintlepb::MemberSettings;
+use prometheus::{PullingGauge, Registry};
 use tokio::runtime::Runtime;
 use tokio::sync::watch::{Receiver, Sender};
 
@@ -14,13 +16,14 @@ use super::{BackupHandlers, Services, health, rpc_table};
 use crate::audit::{Audit, AuditSlot};
 use crate::auth::{Auth, Authorizer};
 use crate::budget::{Account, Budget};
+use crate::client_certificates::ClientCertificates;
 use crate::connection_info::ListenerKind;
 use crate::error;
-use crate::gateway::GatewayHost;
+use crate::gateway::{ErrorFormat, GatewayHost};
 use crate::host::Host;
 use crate::http_body::{HttpBody, Request};
 use crate::limits::{Keepalive, Limits};
-use crate::metrics::{ClientMetrics, WatchMetrics};
+use crate::metrics::{ClientMetrics, WatchMetrics, register_metric};
 use crate::open_calls::OpenCalls;
 use crate::ops::{self, Access, ConsoleHandler, Router};
 use crate::pipeline::{CallDurations, Pipeline};
@@ -87,6 +90,9 @@ impl Services {
             watch_limits,
             quotas: OnceLock::new(),
             backup_handlers: OnceLock::new(),
+            settings: OnceLock::new(),
+            client_certificates: client_certificates(registry),
+            holds_clients: Sender::new(false),
             serving: Sender::new(true),
             stop,
         })
@@ -109,10 +115,10 @@ impl Services {
     pub fn audit(&self, audit: Audit) {
         let _ = self.pipeline.audit.set(audit);
         // The node keeps the observer, which must not keep the node in turn.
-        let (slot, clock) = (Arc::downgrade(&self.pipeline.audit), pintle_env::RealClock::new());
+        let (slot, clock) = (Arc::downgrade(&self.pipeline.audit), RealClock::new());
         self.node.leases().observe_expiry(move |lease, keys, revision| {
             if let Some(audit) = slot.upgrade().as_deref().and_then(OnceLock::get) {
-                audit.record_expiry(lease, keys, revision, pintle_env::Clock::unix(&clock));
+                audit.record_expiry(lease, keys, revision, clock.unix());
             }
         });
     }
@@ -137,8 +143,19 @@ impl Services {
         let _ = self.backup_handlers.set(handlers);
     }
 
-    /// Has the gRPC health service report that the member is ready.
+    /// Sets the function that returns the member's settings. It may block, and cannot be replaced.
+    pub fn report_settings(&self, read: impl Fn() -> MemberSettings + Send + Sync + 'static) {
+        let _ = self.settings.set(Box::new(read));
+    }
+
+    /// Lets the connections of clients wait for [`Services::announce`].
+    pub fn hold_clients(&self) {
+        self.holds_clients.send_replace(true);
+    }
+
+    /// Serves clients, and has the gRPC health service report that the member is ready.
     pub fn announce(&self) {
+        self.holds_clients.send_replace(false);
         health::announce_serving(self);
     }
 
@@ -151,6 +168,17 @@ impl Services {
     }
 }
 
+/// Returns an empty table, whose metric is in the registry.
+fn client_certificates(registry: &Registry) -> ClientCertificates {
+    let certificates = ClientCertificates::default();
+    let (table, clock) = (certificates.clone(), RealClock::new());
+    let count = move || table.count_expiring(clock.unix().as_secs().cast_signed()) as f64;
+    let name = "pintle_tls_client_certificates_expiring";
+    let help = "The number of certificates of clients that expire soon, or have expired.";
+    register_metric(registry, PullingGauge::new(name, help, Box::new(count)));
+    certificates
+}
+
 impl AsRef<Pipeline> for Services {
     fn as_ref(&self) -> &Pipeline {
         &self.pipeline
@@ -158,6 +186,14 @@ impl AsRef<Pipeline> for Services {
 }
 
 impl GatewayHost for Services {
+    fn error_format(&self) -> ErrorFormat {
+        let cluster = self.node.versions().cluster().parse().ok();
+        match pintle_state::may_have_members_older_than(cluster, Version::new(3, 6)) {
+            true => ErrorFormat::Before3_6,
+            false => ErrorFormat::Current,
+        }
+    }
+
     fn encode_blocking<T: Send + 'static>(
         &self,
         encode: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -193,6 +229,14 @@ impl Host for Services {
 
     fn stop(&self) -> &Sender<bool> {
         &self.stop
+    }
+
+    fn holds_clients(&self) -> Option<Receiver<bool>> {
+        Some(self.holds_clients.subscribe())
+    }
+
+    fn client_certificates(&self) -> Option<&ClientCertificates> {
+        Some(&self.client_certificates)
     }
 
     fn stream_grace(&self) -> BoxFuture<()> {

@@ -1,4 +1,5 @@
-//! `pintlepb.Monitor`: the load of this member by client and by prefix, and the space of prefixes.
+//! `pintlepb.Monitor`: the load of this member by client and by prefix, the space of prefixes, and
+//! the facts for `diagnose`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +9,8 @@ use pintle_mvcc::{MAX_DIRECTORIES, Reader};
 use pintle_node::RequiredPermission;
 use pintle_proto::key_range::with_prefix;
 use pintle_proto::pintlepb::{
-    Load, ProcessResponse, QuotasRequest, QuotasResponse, TopRequest, TopResponse, UsageRequest,
-    UsageResponse,
+    Load, ProcessResponse, QuotasRequest, QuotasResponse, ReportResponse, TopRequest, TopResponse,
+    UsageRequest, UsageResponse,
 };
 use tokio::time::Instant;
 
@@ -134,6 +135,15 @@ pub(super) async fn quotas(
 pub(super) async fn process(services: Arc<Services>, _: Caller, _: Bytes) -> Result<Bytes, Status> {
     let node = &services.node;
     Ok(encode(&ProcessResponse { header: Some(node.header()), process_id: node.process_id() }))
+}
+
+/// Returns the settings of this member, and the certificates of its clients.
+pub(super) async fn report(services: Arc<Services>, _: Caller, _: Bytes) -> Result<Bytes, Status> {
+    let (node, (certificates, unlisted_connections)) =
+        (services.node.clone(), services.client_certificates.list());
+    let settings = node.run_blocking(move || services.settings.get().map(|read| read())).await?;
+    let header = Some(node.header());
+    Ok(encode(&ReportResponse { header, settings, certificates, unlisted_connections }))
 }
 
 /// Keeps the first `limit` rows, or all for 0. Returns the number of the others.

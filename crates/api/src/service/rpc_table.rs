@@ -100,6 +100,7 @@ pub(crate) fn rows() -> Vec<Row<Services>> {
         unary!(USAGE, monitor::usage),
         unary!(QUOTAS, monitor::quotas),
         unary!(PROCESS, monitor::process),
+        unary!(REPORT, monitor::report),
         unary!(BACKUP_NOW, backup::now),
         unary!(BACKUP_LIST, backup::list),
         unary!(BACKUP_CLAIM, backup::claim),

@@ -74,6 +74,13 @@ impl CertificateFiles {
         self.all().iter().flat_map(|credentials| credentials.validities()).collect()
     }
 
+    /// Returns a short text about the revocation list of these settings, as of the last reload. It
+    /// is equal for lists with the same entries. `None` if no listener has such a list.
+    pub fn revocation_summary(&self, info: &TlsInfo) -> Option<String> {
+        let (_, list) = self.all().iter().find(|loaded| loaded.are_for(info))?.last_valid();
+        Some(list?.summary())
+    }
+
     /// Returns the files whose content is not the one in use, as of the last reload.
     pub fn outdated(&self) -> Vec<(PathBuf, OutdatedReason)> {
         self.all().iter().flat_map(|credentials| credentials.outdated()).collect()

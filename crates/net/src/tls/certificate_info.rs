@@ -12,6 +12,8 @@ use super::x509::{Certificate, is_valid_for_host};
 pub struct CertificateInfo {
     /// The common name of the owner.
     pub common_name: String,
+    /// The common name of the issuer.
+    pub issuer_name: String,
     /// The host names.
     pub dns_names: Vec<String>,
     /// The IP addresses.
@@ -41,6 +43,7 @@ impl CertificateInfo {
         let names = &cert.extensions.names;
         CertificateInfo {
             common_name: cert.common_name.clone(),
+            issuer_name: cert.issuer_name.clone(),
             dns_names: names.dns_names.clone(),
             ip_addresses: names.ip_addresses.iter().map(IpAddr::to_canonical).collect(),
             serial: cert.serial.clone(),

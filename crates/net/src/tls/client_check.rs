@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::task::JoinSet;
 
 use super::certificate_info::CertificateInfo;
-use super::files::RevocationList;
+use super::revocation_list::RevocationList;
 use super::tls_info::{TlsInfo, quoted};
 use crate::dns::{DnsLookup as _, SrvResolver, SystemDns, names_in_hosts_file};
 
@@ -45,7 +45,7 @@ pub(super) fn check_not_revoked(
     for cert in certs {
         let cert_info =
             CertificateInfo::parse(cert).ok_or("tls: failed to parse certificate from client")?;
-        if let Some(serial) = revoked.find(&cert_info.serial) {
+        if let Some(serial) = revoked.find(&cert_info) {
             return Err(format!("transport: certificate serial {serial} revoked"));
         }
     }

@@ -31,8 +31,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::SystemTime;
 
-use super::files::{Authorities, CertificateAndKey, RevocationList, validity};
+use super::certificate_info::CertificateInfo;
+use super::files::{Authorities, CertificateAndKey, validity};
 use super::reloading::{ReadFiles, Reloading};
+use super::revocation_list::RevocationList;
 use super::tls_info::{TlsError, TlsInfo};
 use super::x509::{Certificate, Chain, Refusal, Usage};
 
@@ -240,8 +242,8 @@ impl Credentials {
 
     fn is_revoked(&self, pair: &CertificateAndKey) -> bool {
         let Ok(Some(list)) = self.revoked() else { return false };
-        let mut certs = pair.key.cert.iter().flat_map(|der| Certificate::parse(der));
-        certs.any(|cert| list.find(&cert.serial).is_some())
+        let mut certs = pair.key.cert.iter().filter_map(CertificateInfo::parse);
+        certs.any(|cert| list.find(&cert).is_some())
     }
 
     /// Returns the dates of each file: those of its first certificate, or of the authority that is

@@ -1,4 +1,4 @@
-//! TLS files: certificate and key, certificate authorities, and revocation lists.
+//! TLS files: certificate and key, and certificate authorities.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
@@ -7,10 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::tls_info::TlsInfo;
 use super::x509::{Certificate, PemFile, PublicKey, read_private_key};
@@ -176,51 +174,4 @@ impl Authorities {
         let encoded: BTreeSet<_> = blocks.map(|block| block.der).collect();
         Authorities { certs: encoded.iter().flat_map(|der| Certificate::parse(der)).collect() }
     }
-}
-
-/// Serial numbers of revoked certificates. As in etcd, the issuer is not compared.
-pub(super) struct RevocationList {
-    serials: HashSet<Vec<u8>>,
-}
-
-impl RevocationList {
-    pub(super) fn read(paths: &[PathBuf], files: &[Vec<u8>]) -> Result<RevocationList, String> {
-        let mut serials = HashSet::new();
-        for (path, file) in paths.iter().zip(files) {
-            let bad = |error: String| format!("{}: no revocation list: {error}", path.display());
-            // A PEM file can have a list for each CA.
-            let lists = match file.starts_with(b"-----BEGIN") {
-                false => vec![CertificateRevocationListDer::from(file.clone())],
-                true => CertificateRevocationListDer::pem_slice_iter(file)
-                    .collect::<Result<_, _>>()
-                    .map_err(|error| bad(error.to_string()))?,
-            };
-            if lists.is_empty() {
-                return Err(bad("no items found".to_owned()));
-            }
-            for der in &lists {
-                let (rest, list) = CertificateRevocationList::from_der(der)
-                    .map_err(|error| bad(error.to_string()))?;
-                if !rest.is_empty() {
-                    return Err(bad("more behind it".to_owned()));
-                }
-                let revoked = list.iter_revoked_certificates();
-                serials.extend(revoked.map(|it| without_leading_zeros(it.raw_serial())));
-            }
-        }
-        Ok(RevocationList { serials })
-    }
-
-    /// Returns the serial number in hexadecimal if it is revoked.
-    pub(super) fn find(&self, serial: &[u8]) -> Option<String> {
-        let serial = without_leading_zeros(serial);
-        self.serials
-            .contains(&serial)
-            .then(|| serial.iter().map(|it| format!("{it:02x}")).collect())
-    }
-}
-
-/// Returns a serial number without leading zero bytes.
-fn without_leading_zeros(serial: &[u8]) -> Vec<u8> {
-    serial.iter().copied().skip_while(|byte| *byte == 0).collect()
 }

@@ -103,8 +103,8 @@ pub struct AcceptedStream {
     pub stream: Stream,
     /// Whether the connection uses TLS.
     pub is_tls: bool,
-    /// The common name of the client's certificate, if it has presented one.
-    pub common_name: Option<Arc<str>>,
+    /// The client's certificate, if it has presented one.
+    pub certificate: Option<Box<CertificateInfo>>,
 }
 
 impl Security {
@@ -115,7 +115,7 @@ impl Security {
         stream: Stream,
         remote: Option<SocketAddr>,
     ) -> Option<AcceptedStream> {
-        let plain = |stream| Some(AcceptedStream { stream, is_tls: false, common_name: None });
+        let plain = |stream| Some(AcceptedStream { stream, is_tls: false, certificate: None });
         match self {
             Self::Plain => plain(stream),
             Self::Tls(tls) => tls.accept(stream, remote).await,
@@ -254,7 +254,6 @@ impl ServerTls {
         let stream = result.map_err(|error| self.endpoint.reason_to_log(&error))?;
         let (_, session) = stream.get_ref();
         handshake_info.server_name = session.server_name().unwrap_or_default().to_owned();
-        let mut common_name = None;
         if let Some(certs) = session.peer_certificates()
             && let Some(first) = certs.first()
         {
@@ -274,12 +273,12 @@ impl ServerTls {
             {
                 check_remote_address(cert_info, remote).await?;
             }
-            common_name = Some(Arc::from(cert_info.common_name.as_str()));
         }
         let admit =
             |it: Arc<Verifier>| Admission::new(&self.credentials, &it.authorities, Usage::Client);
         let stream = Stream::Tls(Box::new(TlsStream::Server(stream)), acceptor.verifier.map(admit));
-        Ok(AcceptedStream { stream, is_tls: true, common_name })
+        let certificate = handshake_info.cert_info.take().map(Box::new);
+        Ok(AcceptedStream { stream, is_tls: true, certificate })
     }
 
     /// Logs a rejected connection as etcd does. A client that has just closed it is logged at debug

@@ -175,11 +175,11 @@ async fn connect(
     let (client_side, server_side, remote) = pair().await;
     let accepted = async {
         let secured = server.accept(server_side, Some(remote)).await;
-        let AcceptedStream { mut stream, is_tls, common_name } = secured?;
+        let AcceptedStream { mut stream, is_tls, certificate } = secured?;
         assert!(is_tls);
         stream.write_all(b"!").await.ok()?;
         stream.flush().await.ok()?;
-        Some((common_name, stream))
+        Some((certificate.map(|it| Arc::from(it.common_name)), stream))
     };
     let result = async {
         let mut stream = client.secure(client_side, "localhost").await?;
@@ -511,6 +511,38 @@ async fn refuses_revoked_certificates_on_resumed_sessions() {
     assert!(is_refused(&server, &trusted).await);
     files.authority.revoke(&crl, &[]);
     assert!(!is_refused(&server, &trusted).await);
+}
+
+#[tokio::test]
+async fn a_short_serial_number_counts_only_for_the_issuer_of_its_list() {
+    let files = TestFiles::new();
+    let (crl, long) = (files.directory.path("crl.der"), 1 << 56);
+    for (serial, signer, is_revoked) in [
+        (long - 1, "root", true),
+        (long - 1, "ROOT ", true),
+        (long - 1, "other", false),
+        (long, "other", true),
+    ] {
+        files.authority.issue(&files.directory, "client", serial, 365);
+        Authority::new(signer).revoke(&crl, &[serial]);
+        let server = server(&TlsInfo { crl_file: crl.clone(), ..files.info("server") });
+        let is_refused = is_refused(&server, &client(&files.info("client"))).await;
+        assert_eq!(is_refused, is_revoked, "{serial:x} in the list of {signer}");
+    }
+}
+
+#[test]
+fn the_summary_of_a_revocation_list_depends_only_on_its_entries() {
+    let files = TestFiles::new();
+    let crl = files.directory.path("crl.der");
+    let summary = |serials: &[u64]| {
+        files.authority.revoke(&crl, serials);
+        let info = TlsInfo { crl_file: crl.clone(), ..files.info("server") };
+        server(&info);
+        info.files.revocation_summary(&info).expect("the server has a list")
+    };
+    assert_eq!(summary(&[1, 2]), summary(&[2, 1]));
+    assert_ne!(summary(&[1, 2]), summary(&[1, 3]));
 }
 
 #[tokio::test]

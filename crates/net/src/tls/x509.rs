@@ -35,7 +35,7 @@ mod signature;
 #[cfg(test)]
 mod tests;
 
-pub(super) use certificate::Certificate;
+pub(super) use certificate::{Certificate, common_name_in};
 pub(super) use chain::{Chain, Usage};
 pub use key_error::KeyError;
 pub(super) use names::is_valid_for_host;

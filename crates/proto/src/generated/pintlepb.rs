@@ -105,6 +105,64 @@ pub struct BackupCluster {
     pub description: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<MemberSettings>,
+    /// The certificates of open connections, and of those that have ended in the last ten minutes.
+    #[prost(message, repeated, tag = "3")]
+    pub certificates: ::prost::alloc::vec::Vec<ClientCertificate>,
+    /// The open connections whose certificates are left out, because the number of rows is limited.
+    #[prost(uint64, tag = "4")]
+    pub unlisted_connections: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberSettings {
+    #[prost(bool, tag = "1")]
+    pub has_backups: bool,
+    #[prost(bool, tag = "2")]
+    pub has_audit_log: bool,
+    /// The quota in effect; negative for none.
+    #[prost(int64, tag = "3")]
+    pub quota_bytes: i64,
+    /// Texts that are equal for lists with the same entries; empty without a list.
+    #[prost(string, tag = "4")]
+    pub client_revocation_list: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub peer_revocation_list: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub auto_rejoin: bool,
+    /// Empty without the option.
+    #[prost(string, tag = "7")]
+    pub max_cluster_version: ::prost::alloc::string::String,
+    /// The config file, if it has auto-rejoin and now allows the member to form an empty cluster.
+    #[prost(string, tag = "8")]
+    pub founding_config_file: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientCertificate {
+    /// The common names of the owner and of the issuer, cut after 64 characters.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub serial: ::prost::bytes::Bytes,
+    /// The validity, in seconds since 1970.
+    #[prost(int64, tag = "4")]
+    pub not_before: i64,
+    #[prost(int64, tag = "5")]
+    pub not_after: i64,
+    /// The number of open connections, and the IP address of the newest connection.
+    #[prost(uint64, tag = "6")]
+    pub connections: u64,
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProcessRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProcessResponse {

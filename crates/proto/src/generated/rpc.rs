@@ -502,6 +502,14 @@ impl Rpc for crate::pintlepb::ProcessRequest {
     const PATH: &str = PROCESS.path;
 }
 
+/// The unary method `Report` of `pintlepb.Monitor`.
+pub const REPORT: Method<crate::pintlepb::ReportRequest, crate::pintlepb::ReportResponse> =
+    Method::new("pintlepb.Monitor", "Report", "/pintlepb.Monitor/Report");
+impl Rpc for crate::pintlepb::ReportRequest {
+    type Reply = crate::pintlepb::ReportResponse;
+    const PATH: &str = REPORT.path;
+}
+
 /// The unary method `Campaign` of `v3electionpb.Election`.
 pub const CAMPAIGN: Method<
     crate::v3electionpb::CampaignRequest,

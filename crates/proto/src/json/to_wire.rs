@@ -191,7 +191,8 @@ fn integer<N: std::str::FromStr>(token: &Token<'_>) -> Option<N> {
 fn bytes(text: &str, out: &mut Vec<u8>) -> bool {
     let start = out.len();
     let alphabet = if text.contains(['-', '_']) { Alphabet::Url } else { Alphabet::Standard };
-    let padded = text.len().is_multiple_of(4);
+    // etcd 3.7 counts line breaks too, and so accepts them only for some lengths.
+    let padded = text.trim_end_matches(['\r', '\n']).ends_with('=');
     let good = base64::decode(text.as_bytes(), alphabet, padded, out).is_ok();
     put_len(start, out);
     good

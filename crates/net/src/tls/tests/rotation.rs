@@ -218,7 +218,7 @@ async fn an_open_connection_ends_only_when_its_certificate_is_withdrawn() {
         member.write("crl", "half written");
         assert_eq!(ours.read_u8().await.ok(), Some(b'1'));
         match is_revoked {
-            true => member.write("crl", own.revocation_list(&[SERIAL]).der()),
+            true => member.write("crl", other.revocation_list(&[SERIAL]).der()),
             false => member.trust(&[&own]),
         }
         assert!(ours.read_u8().await.is_err(), "{is_revoked} {is_incoming}");

@@ -19,6 +19,8 @@ pub(in crate::tls) struct Certificate {
     pub(in crate::tls) subject: Vec<u8>,
     /// The last common name in `subject`; empty if there is none.
     pub(in crate::tls) common_name: String,
+    /// The same in the name of the issuer.
+    pub(in crate::tls) issuer_name: String,
     /// The validity, in seconds since 1970. Both ends belong to it.
     pub(in crate::tls) not_before: i64,
     pub(in crate::tls) not_after: i64,
@@ -51,7 +53,7 @@ impl Certificate {
         let algorithm = fields.encoded().filter(|inner| outer.encoded() == Some(*inner));
         let algorithm = algorithm.and_then(SignatureAlgorithm::parse);
         let algorithm = algorithm.ok_or(Malformed("signature algorithm identifier"))?;
-        let (issuer, _) = name(&mut fields).ok_or(Malformed("issuer"))?;
+        let (issuer, issuer_name) = name(&mut fields).ok_or(Malformed("issuer"))?;
         let (not_before, not_after) = validity(&mut fields).ok_or(Malformed("validity"))?;
         let (subject, common_name) = name(&mut fields).ok_or(Malformed("subject"))?;
         let key_info = fields.encoded().unwrap_or_default();
@@ -63,6 +65,7 @@ impl Certificate {
             serial: serial.to_vec(),
             subject: subject.to_vec(),
             common_name,
+            issuer_name,
             not_before,
             not_after,
             key,
@@ -98,6 +101,11 @@ fn version(fields: &mut Der<'_>) -> Option<i64> {
     let number = fields.optional(constructed(0), |it, tag| it.read(tag)?.number(INTEGER))?;
     let number = number.unwrap_or(0);
     (0..=2).contains(&number).then(|| number + 1)
+}
+
+/// Returns the last common name in an encoded name; empty if there is none.
+pub(in crate::tls) fn common_name_in(encoded: &[u8]) -> Option<String> {
+    name(&mut Der(encoded)).map(|(_, common_name)| common_name)
 }
 
 /// Reads a distinguished name. Returns its encoding and its last common name.
