@@ -46,9 +46,9 @@ pub(crate) async fn uploads(session: &Session<'_>) -> Result<Value, Error> {
     Ok(json!({ "uploads": uploads, "silent_members": silent }))
 }
 
-async fn read_metrics(member: &Target) -> Option<Metrics> {
-    let (_, (_, http)) = member.status().await.ok()?;
-    Some(Metrics::read(http).await?.0)
+async fn read_metrics(member: &Target<'_>) -> Option<Metrics> {
+    let (_, route) = member.status().await.ok()?;
+    Some(Metrics::read(&route.http).await?.0)
 }
 
 fn describe_upload(metrics: &Metrics, target: &str) -> Value {
@@ -80,8 +80,8 @@ pub(crate) async fn restorable(
     let members = overview::targets(session).await?;
     let member = members.iter().find(|it| format!("{:x}", it.member.id) == arguments.member);
     let member = member.ok_or_else(|| Error::new(Kind::NotFound, "there is no such member"))?;
-    let (_, (client, _)) = member.status().await?;
-    let client = client.clone().with_call_timeout(Some(LIST_TIMEOUT));
+    let (_, route) = member.status().await?;
+    let client = route.client.clone().with_call_timeout(Some(LIST_TIMEOUT));
     let reply = match client.read(&BackupListRequest { target: arguments.target }).await {
         Err(CallError::Timeout) => {
             let text = "the target was not listed in time: run `pintle backup list`";

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::{Error, Kind};
-use crate::session::{Cluster, Login, Visitor};
+use crate::session::{Cluster, Login, Session, Visitor};
 use crate::{backups, keys, leases, overview, rights, space, users};
 
 #[derive(Deserialize)]
@@ -20,7 +20,17 @@ pub(crate) async fn run(
     name: &str,
     body: &[u8],
 ) -> Result<Value, Error> {
-    let session = &cluster.session(visitor, parse::<Envelope>(body)?.login)?;
+    let open = || cluster.session(visitor.clone(), parse::<Envelope>(body)?.login);
+    let session = open()?;
+    let result = Box::pin(dispatch(&session, name, body)).await;
+    // A call for which a member has refused the token has changed nothing.
+    match session.renew_token(&result).await {
+        true => Box::pin(dispatch(&open()?, name, body)).await,
+        false => result,
+    }
+}
+
+async fn dispatch(session: &Session<'_>, name: &str, body: &[u8]) -> Result<Value, Error> {
     match name {
         "settings" => session.settings().await,
         "login" => session.log_in(parse(body)?).await,
@@ -46,7 +56,7 @@ pub(crate) async fn run(
         "locks" => leases::locks(session, parse(body)?).await,
         "ttls" => leases::ttls(session, parse(body)?).await,
         "users" => users::list(session).await,
-        "put" | "delete" | "undelete" | "import" | "revoke" if !cluster.allows_writes => {
+        "put" | "delete" | "undelete" | "import" | "revoke" if !session.cluster.allows_writes => {
             Err(Error::new(Kind::Denied, "this console is read-only"))
         }
         "put" => keys::put(session, parse(body)?).await,

@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use pintle_client::{ClusterClient, Error as CallError, HttpClient, HttpOptions};
-use pintle_diagnose::{Checks, Metrics};
+use pintle_diagnose::{Absence, Checks, Metrics, Refusal};
 use pintle_env::{Clock as _, RealClock};
 use pintle_print::finding::Findings;
 use pintle_print::top::{ClusterLoad, Order, Top};
 use pintle_proto::Code;
-use pintle_proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
+use pintle_proto::etcdserverpb::{Member, MemberListRequest, StatusResponse};
 use pintle_proto::pintlepb::TopRequest;
 use serde_json::{Value, json};
 
@@ -37,10 +37,35 @@ const COUNTERS: [(&str, &str); 5] = [
 ];
 
 /// A member, with the clients that reach it.
-pub(crate) struct Target {
+pub(crate) struct Target<'a> {
+    session: &'a Session<'a>,
     pub(crate) member: Member,
+    cluster_id: u64,
     /// The error is the reason why the console cannot ask it.
-    clients: Result<Vec<(ClusterClient, HttpClient)>, String>,
+    routes: Result<Vec<Route>, String>,
+}
+
+/// The clients for one URL of a member.
+pub(crate) struct Route {
+    url: String,
+    pub(crate) client: ClusterClient,
+    pub(crate) http: HttpClient,
+}
+
+/// The reason why there is no status of a member.
+pub(crate) enum NoStatus {
+    Absent(Absence),
+    /// The console cannot ask other members, for this reason.
+    NotAsked(String),
+}
+
+impl From<NoStatus> for Error {
+    fn from(cause: NoStatus) -> Self {
+        match cause {
+            NoStatus::Absent(absence) => Self::new(Kind::Unavailable, format!("it {absence}")),
+            NoStatus::NotAsked(reason) => Self::new(Kind::Refused, reason),
+        }
+    }
 }
 
 /// Returns the reason why a console in a member cannot ask other members: it cannot even reach its
@@ -60,45 +85,58 @@ fn http_client(session: &Session<'_>, url: &str) -> Result<HttpClient, pintle_cl
     Ok(HttpClient::new(vec![url.to_owned()], options)?.with_response_timeout(MEMBER_TIMEOUT))
 }
 
-pub(crate) async fn targets(session: &Session<'_>) -> Result<Vec<Target>, Error> {
+pub(crate) async fn targets<'a>(session: &'a Session<'a>) -> Result<Vec<Target<'a>>, Error> {
     let list = session.client.read(&MemberListRequest { linearizable: false });
     let (list, obstacle) = tokio::join!(list, find_obstacle(session));
     let list = list?;
-    let own_id = list.header.map(|header| header.member_id).filter(|_| session.is_in_member());
+    let header = list.header.unwrap_or_default();
     let mut targets = Vec::new();
     for member in list.members {
         let at = |url: &String| {
-            Some((session.connector.client_at(url).ok()?, http_client(session, url).ok()?))
+            let (client, http) = (session.connector.client_at(url), http_client(session, url));
+            Some(Route { url: url.clone(), client: client.ok()?, http: http.ok()? })
         };
-        let clients = match &obstacle {
-            _ if Some(member.id) == own_id => {
-                Ok(vec![(session.client.clone(), session.http_client()?)])
+        let routes = match &obstacle {
+            _ if session.is_in_member() && member.id == header.member_id => {
+                let url = member.client_urls.first().cloned().unwrap_or_default();
+                Ok(vec![Route {
+                    url,
+                    client: session.client.clone(),
+                    http: session.http_client()?,
+                }])
             }
             Some(obstacle) => Err(obstacle.clone()),
             None => Ok(member.client_urls.iter().filter_map(at).collect()),
         };
-        targets.push(Target { member, clients });
+        targets.push(Target { session, member, cluster_id: header.cluster_id, routes });
     }
     targets.sort_by(|a, b| (&a.member.name, a.member.id).cmp(&(&b.member.name, b.member.id)));
     Ok(targets)
 }
 
-impl Target {
+impl Target<'_> {
     /// Returns the status at the first client URL that answers, with the clients of that URL.
-    pub(crate) async fn status(
-        &self,
-    ) -> Result<(StatusResponse, &(ClusterClient, HttpClient)), Error> {
-        let clients = self.clients.as_ref().map_err(|reason| Error::new(Kind::Refused, reason))?;
-        let mut result = Err(Error::new(Kind::Unavailable, "it has not started yet"));
-        for clients in clients {
-            let client = clients.0.clone().with_call_timeout(Some(MEMBER_TIMEOUT));
-            result = match client.read(&StatusRequest {}).await {
-                Ok(status) => return Ok((status, clients)),
-                Err(CallError::Timeout) => Err(Error::new(Kind::Unavailable, "it does not answer")),
-                Err(error) => Err(error.into()),
+    pub(crate) async fn status(&self) -> Result<(StatusResponse, &Route), NoStatus> {
+        let routes = self.routes.as_ref().map_err(|reason| NoStatus::NotAsked(reason.clone()))?;
+        let mut first_absence = None;
+        for route in routes {
+            let client = route.client.clone().with_call_timeout(Some(MEMBER_TIMEOUT));
+            let tls = &self.session.connector.http_tls;
+            let absence = match pintle_diagnose::read_status(&client, &route.url, tls).await {
+                Ok(status) => match status.header.unwrap_or_default().cluster_id {
+                    id if id == self.cluster_id => return Ok((status, route)),
+                    id => Absence::InOtherCluster(id),
+                },
+                Err(absence) => absence,
             };
+            if matches!(absence, Absence::RefusesLogin { refusal: Refusal::Token, .. }) {
+                self.session.note_forgotten_token();
+            }
+            first_absence.get_or_insert(absence);
         }
-        result
+        Err(NoStatus::Absent(
+            first_absence.unwrap_or_else(|| Absence::down("it has not started yet")),
+        ))
     }
 
     async fn describe(&self, shows_totals: bool) -> Value {
@@ -110,14 +148,17 @@ impl Target {
             "is_learner": is_learner,
         });
         match self.status().await {
-            Ok((status, (_, http))) => {
+            Ok((status, Route { http, .. })) => {
                 let metrics = Metrics::read(http).await.unwrap_or_default().0;
                 member["status"] = describe_status(*id, &status, &metrics);
                 for name in TOTALS.iter().filter(|_| !shows_totals) {
                     member["status"][name] = Value::Null;
                 }
             }
-            Err(error) => member["error"] = json!(error),
+            Err(NoStatus::Absent(absence)) => {
+                member["absence"] = json!({ "state": absence.state(), "reason": absence.reason() });
+            }
+            Err(NoStatus::NotAsked(_)) => {}
         }
         member
     }
@@ -176,11 +217,11 @@ pub(crate) async fn members(session: &Session<'_>) -> Result<Value, Error> {
     let is_root = rights::was_root(session).await?;
     let targets = targets(session).await?;
     let members = join_all(targets.iter().map(|target| target.describe(is_root))).await;
-    // The list of members needs no user in some versions.
-    match members.iter().all(|member| member["error"]["kind"] == json!(Kind::Login)) {
-        true => Err(Error::new(Kind::Login, "the status of the members needs a user")),
-        false => Ok(json!({ "members": members, "is_root": is_root })),
+    // The list of members needs no user in some versions, and the role may be from the cache.
+    if members.iter().all(|member| member["status"].is_null()) {
+        rights::require_login(session).await?;
     }
+    Ok(json!({ "members": members, "is_root": is_root }))
 }
 
 /// The call `findings`. It leaves out the checks that read all keys.
@@ -202,8 +243,8 @@ pub(crate) async fn top(session: &Session<'_>) -> Result<Value, Error> {
         rights::require_root(session).await?;
     }
     let request = TopRequest { interval_ms: TOP_INTERVAL.as_millis() as u64, depth: 2 };
-    let measure = async |target: &Target| {
-        let client = target.status().await?.1.0.clone();
+    let measure = async |target: &Target<'_>| {
+        let client = target.status().await?.1.client.clone();
         let reply = client.with_call_timeout(Some(2 * TOP_INTERVAL)).read(&request).await;
         reply.map_err(|error| match error {
             CallError::Status { code: Code::Unimplemented, .. } => {

@@ -41,7 +41,7 @@ async fn is_root(session: &Session<'_>) -> Result<bool, Error> {
     }
 }
 
-async fn require_login(session: &Session<'_>) -> Result<(), Error> {
+pub(crate) async fn require_login(session: &Session<'_>) -> Result<(), Error> {
     let read = RangeRequest { key: "\0".into(), serializable: true, ..Default::default() };
     match session.client.read(&read).await.map_err(Error::from) {
         Err(error) if error.kind == Kind::Login => Err(error),

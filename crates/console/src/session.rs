@@ -1,21 +1,23 @@
 //! The clients with which one call reaches the cluster as the browser's user.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use http::Method;
 use pintle_client::{
     Channel, ChannelOptions, ClusterClient, Connector, HttpClient, HttpOptions, User,
 };
 use pintle_net::LocalDialer;
 use pintle_proto::Code;
-use pintle_proto::etcdserverpb::AuthenticateRequest;
+use pintle_proto::etcdserverpb::{AuthenticateRequest, RangeRequest};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use crate::error::{Error, Kind};
-use crate::logins::Logins;
+use crate::logins::{Logins, Ticket};
 use crate::rights::RootCache;
 
 /// The time limit of each request to the cluster.
@@ -33,7 +35,7 @@ const NOT_LOGGED_IN: &str = "not-logged-in";
 const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// A browser that is connected to a member.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Visitor {
     pub is_tls: bool,
     /// The common name of its certificate.
@@ -52,6 +54,8 @@ pub(crate) struct Cluster {
     pub(crate) name: Option<String>,
     pub(crate) root_cache: RootCache,
     logins: Mutex<Logins>,
+    /// Lets the calls of a page wait for the renewal that one of them has begun.
+    renewing: tokio::sync::Mutex<()>,
 }
 
 /// The user of a call.
@@ -62,6 +66,8 @@ pub(crate) struct Login {
     name: Option<String>,
     /// A session id of [`Logins`]. Any other text goes to the cluster as a token.
     token: Option<String>,
+    /// The mask of the session's password.
+    mask: Vec<u8>,
     v2: Option<Password>,
 }
 
@@ -93,6 +99,9 @@ pub(crate) struct Session<'a> {
     dialer: Option<LocalDialer>,
     pub(crate) certificate_name: String,
     id: Option<String>,
+    mask: Vec<u8>,
+    /// Set if a single member has not known the token.
+    is_token_forgotten: AtomicBool,
 }
 
 impl Cluster {
@@ -111,6 +120,7 @@ impl Cluster {
             name,
             root_cache: RootCache::default(),
             logins: Mutex::default(),
+            renewing: tokio::sync::Mutex::default(),
         })
     }
 
@@ -169,6 +179,8 @@ impl Cluster {
             user_name: login.name.unwrap_or_else(|| certificate_name.clone()),
             v2_user: self.v2_user_of(login.v2),
             id: login.token,
+            mask: login.mask,
+            is_token_forgotten: AtomicBool::new(false),
             dialer: visitor.map(|visitor| visitor.dialer),
             certificate_name,
         })
@@ -211,18 +223,17 @@ impl Session<'_> {
         let (name, password) = match (arguments.user, &self.cluster.connector) {
             (Some(Password { name, password }), _) => (name, password),
             (None, Connector { token: Some(token), .. }) => {
-                let id = self.cluster.logins().add(String::new(), token.clone())?;
-                return Ok(json!({ "name": "", "token": id }));
+                let nobody = User { name: String::new(), password: String::new() };
+                let ticket = self.cluster.logins().add(nobody, token.clone(), false)?;
+                return Ok(json!({ "name": "", "token": ticket.id }));
             }
             (None, Connector { user: Some(user), .. }) => {
                 (user.name.clone(), user.password.clone())
             }
             (None, _) => return Err(Error::new(Kind::Refused, "name and password are missing")),
         };
-        // etcd refuses a login that comes with an invalid token.
-        let client = ClusterClient::new(self.channel.clone(), None, None)?;
-        let client = client.with_call_timeout(Some(TIMEOUT));
-        let token = match client.read(&AuthenticateRequest { name: name.clone(), password }).await {
+        let user = User { name: name.clone(), password };
+        let token = match self.authenticate(user.clone()).await {
             // Auth is off. etcd 3.4 refuses an invalid token even then.
             Err(pintle_client::Error::Status { code: Code::FailedPrecondition, message })
                 if is_own_user && message == AUTH_NOT_ENABLED =>
@@ -233,11 +244,58 @@ impl Session<'_> {
                 }
                 String::new()
             }
-            reply => reply?.token,
+            reply => reply?,
         };
         let is_shared = arguments.shared && self.is_in_member();
-        let id = if is_shared { token } else { self.cluster.logins().add(name.clone(), token)? };
-        Ok(json!({ "name": name, "token": id }))
+        let Ticket { id, mask } = self.cluster.logins().add(user, token, is_shared)?;
+        Ok(json!({ "name": name, "token": id, "mask": mask }))
+    }
+
+    /// Returns a new token.
+    async fn authenticate(&self, user: User) -> Result<String, pintle_client::Error> {
+        // etcd refuses a login that comes with an invalid token.
+        let client = ClusterClient::new(self.channel.clone(), None, None)?;
+        let request = AuthenticateRequest { name: user.name, password: user.password };
+        Ok(client.with_call_timeout(Some(TIMEOUT)).read(&request).await?.token)
+    }
+
+    /// Notes that a member has refused the token, although the call goes on.
+    pub(crate) fn note_forgotten_token(&self) {
+        self.is_token_forgotten.store(true, Relaxed);
+    }
+
+    /// Gets a new token if a member has refused the old one in a call with this result. Returns
+    /// whether there is one. A token that no endpoint accepts has expired, and stays so.
+    pub(crate) async fn renew_token(&self, result: &Result<Value, Error>) -> bool {
+        let needs_login = result.as_ref().is_err_and(|error| error.kind == Kind::Login);
+        let is_refused = needs_login || self.is_token_forgotten.load(Relaxed);
+        let Some(id) = self.id.as_deref().filter(|_| is_refused) else { return false };
+        let _turn = self.cluster.renewing.lock().await;
+        let current = self.cluster.logins().token(id);
+        if current.is_some() && current != self.connector.token {
+            return true;
+        }
+        let Some(user) = self.cluster.logins().begin_renewal(id, &self.mask) else { return false };
+        if !self.is_token_valid_somewhere().await {
+            return false;
+        }
+        let Ok(token) = self.authenticate(user).await else { return false };
+        self.cluster.logins().end_renewal(id, token);
+        true
+    }
+
+    async fn is_token_valid_somewhere(&self) -> bool {
+        let endpoints = self.connector.options.endpoints.iter();
+        let clients = match self.is_in_member() {
+            true => vec![self.client.clone()],
+            false => endpoints.flat_map(|it| self.connector.client_at(it)).collect(),
+        };
+        let accepts = async |client: ClusterClient| {
+            let read = RangeRequest { key: "\0".into(), serializable: true, ..Default::default() };
+            let reply = client.with_call_timeout(Some(TIMEOUT / 4)).read(&read).await;
+            reply.err().is_none_or(|error| Error::from(error).kind == Kind::Denied)
+        };
+        join_all(clients.into_iter().map(accepts)).await.contains(&true)
     }
 
     /// The call `logout`.

@@ -1,10 +1,5 @@
 // The replies of the calls in `src/calls.rs`. Keys, values and excerpts are in base64.
 
-export interface Failure {
-  kind: string;
-  message: string;
-}
-
 export interface Settings {
   allows_writes: boolean;
   in_member: boolean;
@@ -38,8 +33,9 @@ export interface Member {
   name: string;
   urls: string[];
   is_learner: boolean;
+  /** A member that the console cannot ask has neither a status nor an absence. */
   status?: Status;
-  error?: Failure;
+  absence?: { state: string; reason: string };
 }
 
 export interface Finding {
@@ -166,7 +162,7 @@ export interface Written {
 
 export interface Replies {
   settings: Settings;
-  login: { name?: string; token: string };
+  login: { name?: string; token: string; mask?: number[] };
   rights: { is_root: boolean; permissions: Permission[] | null };
   cluster: { name: string; id: string };
   members: { members: Member[]; is_root: boolean };

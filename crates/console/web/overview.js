@@ -30,8 +30,17 @@ const OUTDATED = ['info', 'This is the last known state'];
 
 /** @param {Member[]} members */
 const statusesOf = (members) => members.flatMap(({ status }) => status ?? []);
-/** @param {Member} member */
-const isDown = ({ error }) => error?.kind === 'unavailable';
+
+/** Says how many members are in which state. @param {Member[]} members */
+function describeAbsent(members) {
+  const states = members.flatMap(({ absence }) => absence?.state ?? []);
+  const describe = (/** @type {string} */ state) => {
+    const count = states.filter((other) => other === state).length;
+    const verb = count === 1 ? 'is' : 'are';
+    return `${count} of ${counted(members.length, 'member')} ${verb} ${state}`;
+  };
+  return [...new Set(states)].map(describe).join(', and ');
+}
 
 /**
  * @param {Member[]} members @param {Loaded<Replies['findings']> | null} findings
@@ -39,7 +48,7 @@ const isDown = ({ error }) => error?.kind === 'unavailable';
  */
 function verdict(members, findings) {
   const { data, error } = findings ?? {};
-  const [statuses, down] = [statusesOf(members), members.filter(isDown).length];
+  const [statuses, absent] = [statusesOf(members), describeAbsent(members)];
   /** @param {string} severity */
   const has = (severity) => data?.findings.some((finding) => finding.severity === severity);
   // A learner may not notice that the leader is gone.
@@ -47,11 +56,7 @@ function verdict(members, findings) {
   if (voters.length > 0 && !voters.some((status) => status.has_leader)) {
     return ['error', 'The cluster has no leader'];
   }
-  if (down > 0)
-    return [
-      'error',
-      `${down} of ${counted(members.length, 'member')} ${down === 1 ? 'does' : 'do'} not answer`,
-    ];
+  if (absent) return ['error', absent];
   if (has('error') || statuses.some((status) => status.problems.length > 0)) {
     return ['error', 'The cluster has a problem'];
   }
@@ -91,12 +96,10 @@ function summary(members, [tone, text]) {
 }
 
 /** @param {Member} member */
-function stateOf(member) {
-  const { status, is_learner, error } = member;
-  if (!status) {
-    const reason = isDown(member) && html`<small>${error?.message}</small>`;
-    return html`${isDown(member) ? badge('error', 'down') : badge('plain', 'unknown')}${reason}`;
-  }
+function stateOf({ status, is_learner, absence }) {
+  if (absence)
+    return html`${badge('error', absence.state)}<small>${withCode(absence.reason)}</small>`;
+  if (!status) return badge('plain', 'unknown');
   const role = status.is_leader
     ? badge('good', 'leader')
     : badge('plain', is_learner ? 'learner' : 'follower');
@@ -175,7 +178,9 @@ function loadTable(column, rows) {
 
 /** @param {{members: Member[], isCurrent: boolean}} props */
 function Cluster({ members, isCurrent }) {
-  const states = members.map(({ status }) => [status?.has_leader, status?.problems]).join(';');
+  const states = members
+    .map(({ status, absence }) => [status?.has_leader, status?.problems, absence?.state])
+    .join(';');
   const findings = useLoaded(
     (signal) => call('findings', {}, signal),
     () => pause(FINDINGS_MS),

@@ -27,11 +27,20 @@ pub(crate) struct Access {
 }
 
 impl Access {
+    /// Returns whether authentication is on, or etcd 3.4 does not tell.
+    pub(crate) fn may_be_enabled(&self) -> bool {
+        // It cannot be turned on without this user.
+        let lacks_root = |users: &Vec<(String, _)>| {
+            users.len() < MAX_USERS && users.iter().all(|(name, _)| name != "root")
+        };
+        self.is_enabled.unwrap_or_else(|| !self.users.as_ref().is_some_and(lacks_root))
+    }
+
     /// Returns whether requests may come from users without the role `root`.
     pub(crate) fn may_have_limited_users(&self) -> bool {
         let is_limited = |(_, roles): &(String, Vec<String>)| roles.iter().all(|it| it != "root");
         let users = self.users.as_ref().filter(|users| users.len() < MAX_USERS);
-        self.is_enabled != Some(false) && users.is_none_or(|users| users.iter().any(is_limited))
+        self.may_be_enabled() && users.is_none_or(|users| users.iter().any(is_limited))
     }
 }
 
@@ -67,12 +76,9 @@ pub(crate) fn summary(cluster: &Cluster) -> &'static str {
     let Some(access) = &cluster.access else {
         return "unknown, because no member has served a read";
     };
-    // etcd 3.4 does not tell, but cannot turn it on without this user.
-    let lacks_root =
-        |users: &Vec<(String, _)>| users.len() < MAX_USERS && users.iter().all(|it| it.0 != "root");
     match access.is_enabled {
         Some(true) => "on",
-        None if !access.users.as_ref().is_some_and(lacks_root) => "unknown",
+        None if access.may_be_enabled() => "unknown",
         _ => "off, so every client may read and change everything",
     }
 }
@@ -81,8 +87,8 @@ pub(crate) fn summary(cluster: &Cluster) -> &'static str {
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let Some(access) = &cluster.access else { return Vec::new() };
     let Some(users) = &access.users else {
-        let text =
-            "users, keys and leases are left out, since only the user root may read them all";
+        let text = "users, keys, leases, settings and the certificates of clients are left out, \
+                    since only the user root may read them all";
         return vec![Finding::info(format!("{text}: add --user=root"))];
     };
     let mut findings = Vec::new();

@@ -1,12 +1,17 @@
 //! Certificates that expire soon or lack a name, and TLS files that are not in use.
 
+use std::cmp::Reverse;
+
 use pintle_net::{CertificateInfo, OutdatedReason, Url};
 use pintle_print::finding::Finding;
+use pintle_proto::pintlepb::{ClientCertificate, ReportResponse};
 
 use crate::Cluster;
 
 /// Certificates that are valid for less time should be renewed, in days.
 const MIN_DAYS: i64 = 30;
+/// The number of clients that a finding names.
+const LISTED_CLIENTS: usize = 10;
 
 /// Returns the findings about all certificates.
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
@@ -34,7 +39,50 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     if let Some(certificate) = &cluster.client_certificate {
         findings.extend(expiry("--cert", certificate, cluster.now));
     }
+    findings.extend(expiring_clients(cluster));
     findings
+}
+
+/// Returns the certificates that are still in use, each once: those of open connections, and those
+/// of ended ones unless the same name has also come with a newer certificate.
+pub fn certificates_in_use<'a>(
+    reports: impl Iterator<Item = &'a ReportResponse>,
+) -> Vec<&'a ClientCertificate> {
+    let mut all = Vec::from_iter(reports.flat_map(|report| &report.certificates));
+    all.sort_by_key(|it| (&it.name, Reverse(it.not_before), &it.serial, Reverse(it.connections)));
+    all.dedup_by_key(|it| (&it.name, &it.issuer, &it.serial));
+    let by_name = all.chunk_by(|one, other| one.name == other.name);
+    let in_use = by_name.flat_map(|same| {
+        same.iter().filter(|it| it.connections > 0 || it.not_before == same[0].not_before)
+    });
+    in_use.copied().collect()
+}
+
+/// Finds the certificates of clients that expire soon. One finding names the first of them.
+fn expiring_clients(cluster: &Cluster) -> Option<Finding> {
+    let mut expiring = certificates_in_use(cluster.endpoints.iter().flat_map(|it| &it.report));
+    let own_serial = cluster.client_certificate.as_ref().map(|own| own.serial.as_slice());
+    expiring.retain(|it| days_until(it.not_after, cluster.now) < MIN_DAYS);
+    expiring.retain(|it| Some(&*it.serial) != own_serial);
+    expiring.sort_by_key(|it| it.not_after);
+    let describe = |it: &&ClientCertificate| {
+        let end = match days_until(it.not_after, cluster.now) {
+            ..0 => "has expired".to_owned(),
+            days => format!("expires in {days} days"),
+        };
+        format!("{:?} at {} from the issuer {:?} {end}", it.name, it.address, it.issuer)
+    };
+    let mut list = Vec::from_iter(expiring.iter().take(LISTED_CLIENTS).map(describe));
+    if expiring.len() > list.len() {
+        list.push(format!("and {} more", expiring.len() - list.len()));
+    }
+    let text = format!("certificates of clients need a renewal: {}", list.join(", "));
+    let remedy = "renew them, and let the clients connect again with the new ones";
+    (!list.is_empty()).then(|| Finding::warning(text, remedy))
+}
+
+fn days_until(end: i64, now: i64) -> i64 {
+    end.saturating_sub(now).div_euclid(86_400)
 }
 
 fn outdated(member: &str, file: &str, reason: OutdatedReason) -> Finding {
@@ -67,7 +115,7 @@ fn outdated(member: &str, file: &str, reason: OutdatedReason) -> Finding {
 }
 
 fn expiry(owner: &str, certificate: &CertificateInfo, now: i64) -> Option<Finding> {
-    let days = (certificate.not_after - now).div_euclid(86_400);
+    let days = days_until(certificate.not_after, now);
     let end = jiff::Timestamp::from_second(certificate.not_after).ok()?;
     let remedy = "renew it. Members read the new file without a restart";
     if certificate.not_after < now {

@@ -11,9 +11,11 @@
 //! The rules depend only on a [`Cluster`], so their tests need no server. A rule is a function that
 //! appends its findings; [`findings`] calls all of them.
 //!
-//! Files in reading order: this one, `probe`, then the rules.
+//! Files in reading order: this one, `probe`, `absence`, then the rules.
 
+mod absence;
 mod access;
+mod availability;
 mod backups;
 mod certificates;
 mod hashes;
@@ -21,9 +23,12 @@ mod key_usage;
 mod members;
 mod metrics;
 mod overview;
+mod peer_ports;
 mod prefixes;
 mod probe;
 mod remedies;
+mod settings;
+mod speed;
 mod storage;
 pub mod takeover;
 #[cfg(test)]
@@ -39,25 +44,30 @@ use pintle_print::finding::Finding;
 use pintle_print::key_usage::KeyUsage;
 use pintle_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 
+pub use absence::{Absence, Refusal, read_status};
 use access::Access;
 pub use backups::MAX_BACKUP_OVERDUE_SECONDS;
+pub use certificates::certificates_in_use;
 pub use metrics::Metrics;
 pub use probe::{Checks, EndpointState, Error, examine, survey};
 
-/// Applies all rules.
+/// Applies all rules. Among findings of one severity, the more important ones come first.
 pub fn findings(cluster: &Cluster) -> Vec<Finding> {
-    if let Some(finding) = members::other_cluster(cluster) {
-        // The replies cannot be compared.
+    if let Some(finding) = availability::other_cluster(cluster) {
         return vec![finding];
     }
-    let mut findings = members::findings(cluster);
+    let mut findings = availability::findings(cluster);
     findings.extend(hashes::finding(cluster));
     findings.extend(storage::findings(cluster));
+    findings.extend(access::findings(cluster));
     findings.extend(backups::findings(cluster));
     findings.extend(backups::find_absence(cluster));
     findings.extend(certificates::findings(cluster));
-    findings.extend(access::findings(cluster));
+    findings.extend(settings::findings(cluster));
+    findings.extend(peer_ports::findings(cluster));
+    findings.extend(members::findings(cluster));
     findings.extend(way_back::findings(cluster));
+    findings.extend(speed::findings(cluster));
     findings
 }
 
@@ -95,6 +105,7 @@ impl Cluster {
     /// Creates a cluster from the replies of all endpoints. A member that has answered at one
     /// endpoint is not reported as missing at another.
     fn new(mut endpoints: Vec<EndpointState>, now: i64) -> Cluster {
+        disown_other_clusters(&mut endpoints);
         let known = newest_members(&endpoints).to_vec();
         for state in endpoints.iter_mut().filter(|state| state.member_id.is_none()) {
             let is_its_url =
@@ -123,11 +134,23 @@ impl Cluster {
         self.endpoints.iter().filter_map(|state| Some((state, state.status.as_ref()?)))
     }
 
+    fn state_of(&self, member: &Member) -> Option<&EndpointState> {
+        self.endpoints.iter().find(|state| state.member_id == Some(member.id))
+    }
+
+    fn status_of(&self, member: &Member) -> Option<&StatusResponse> {
+        self.state_of(member)?.status.as_ref()
+    }
+
+    fn absence_of(&self, member: &Member) -> Option<&Absence> {
+        self.state_of(member)?.absence.as_ref()
+    }
+
     /// Returns whether a member was left out, because all its client URLs are also those of others.
     fn was_not_asked(&self, member: &Member) -> bool {
         !member.client_urls.is_empty()
             && probe::own_urls(member, self.members()).is_empty()
-            && self.endpoints.iter().all(|state| state.member_id != Some(member.id))
+            && self.state_of(member).is_none()
     }
 
     /// Returns the names of these members, with commas; `None` if there is none.
@@ -173,6 +196,22 @@ impl Cluster {
         match self.has_endpoints_variable {
             true => format!("ETCDCTL_ENDPOINTS={endpoint} pintle{context} {command}"),
             false => format!("pintle{context} --endpoints={endpoint} {command}"),
+        }
+    }
+}
+
+/// Keeps the replies of the cluster of which most endpoints answer, or else of the largest one.
+fn disown_other_clusters(endpoints: &mut [EndpointState]) {
+    let rank = |state: &&EndpointState| {
+        let same = endpoints.iter().filter(|other| other.cluster_id() == state.cluster_id());
+        let applied = state.status.as_ref().map(|status| status.raft_applied_index);
+        (same.count(), state.members.len(), applied)
+    };
+    let answering = endpoints.iter().filter(|state| state.status.is_some());
+    let chosen = answering.max_by_key(rank).and_then(EndpointState::cluster_id);
+    for state in endpoints {
+        if let Some(id) = state.cluster_id().filter(|id| Some(*id) != chosen) {
+            state.disown(Absence::InOtherCluster(id));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Quorum, and problems of single members.
+//! Problems of single members that answer, and of the member list.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,17 +7,18 @@ use pintle_goformat::GoDuration;
 use pintle_print::finding::Finding;
 use pintle_proto::etcdserverpb::{Member, StatusResponse};
 
-use crate::{Cluster, EndpointState, remedies};
+use crate::peer_ports::is_disconnected;
+use crate::remedies::{self, or_remove};
+use crate::speed::rounded;
+use crate::{Cluster, EndpointState};
 
 /// A member that is more entries behind has trouble.
 const MAX_LAG: u64 = 5000;
 /// The age in seconds from which the data of a serving learner is a problem.
-const MAX_DATA_AGE: f64 = 30.0;
+pub(crate) const MAX_DATA_AGE: f64 = 30.0;
 /// The largest difference between two clocks, in seconds. The times of replies are only exact to a
 /// second.
 const MAX_CLOCK_DIFFERENCE: i64 = 2;
-/// The leader's interval of heartbeats by default. Replies should take less time.
-const HEARTBEAT: Duration = Duration::from_millis(100);
 /// More elections per hour are a problem, if there were several.
 const MAX_ELECTIONS_PER_HOUR: f64 = 1.0;
 const MIN_ELECTIONS: f64 = 5.0;
@@ -25,12 +26,9 @@ const MIN_ELECTIONS: f64 = 5.0;
 /// Returns the findings about all members.
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = Vec::new();
-    quorum(cluster, &mut findings);
-    unreachable(cluster, &mut findings);
     member_list(cluster, &mut findings);
     findings.extend(not_asked(cluster));
     findings.extend(not_connected(cluster));
-    findings.extend(cluster.members().iter().filter_map(|it| peer_url_mismatch(cluster, it)));
     different_lists(cluster, &mut findings);
     versions(cluster, &mut findings);
     for state in &cluster.endpoints {
@@ -39,79 +37,9 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         findings.extend(no_progress(cluster, state));
         findings.extend(data_age(cluster, state));
         replication(cluster, state, &mut findings);
-        latency(cluster, state, &mut findings);
     }
     clocks(cluster, &mut findings);
     findings
-}
-
-/// Compares the members that answer with the number that must.
-fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
-    let voters = cluster.members().iter().filter(|member| !member.is_learner);
-    let voters: Vec<u64> = voters.map(|member| member.id).collect();
-    let answering = cluster.answering().filter_map(|(state, _)| state.member_id);
-    let answering = answering.filter(|id| voters.contains(id)).count();
-    let (count, needed) = (voters.len(), voters.len() / 2 + 1);
-    if count == 0 {
-        return;
-    }
-    let unasked = cluster.members().iter().filter(|it| !it.is_learner && cluster.was_not_asked(it));
-    let may_run = answering + unasked.filter(|it| !is_disconnected(cluster, it)).count();
-    let of_all = format!("{answering} of {count} voting members answer");
-    let is_current_learner = |(state, status): (&EndpointState, &StatusResponse)| {
-        status.leader != 0 && state.metrics.data_age().is_some_and(|age| age < MAX_DATA_AGE)
-    };
-    if answering == 0 && cluster.answering().any(is_current_learner) {
-        let text = "a learner reaches the leader, but no voting member answers from here";
-        findings.push(Finding::warning(text, "run this where the voters' client URLs are open"));
-    } else if cluster.working_endpoint().is_none() {
-        let reason = cluster.endpoints.iter().find_map(|state| state.read.as_ref()?.as_ref().err());
-        let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
-        let remedy = match may_run < needed {
-            true => remedies::REGAIN_QUORUM,
-            false => "check the members' disks, and whether they reach each other's peer URLs",
-        };
-        let text = format!("the cluster is not available: {of_all}, {needed} are needed{reason}");
-        findings.push(Finding::error(text, remedy));
-    } else if may_run == needed && may_run < count {
-        let text = match may_run == answering {
-            true => format!("{of_all}, and all of them are needed"),
-            false => format!("only {may_run} of {count} voting members run, and all are needed"),
-        };
-        findings.push(Finding::warning(text, "start the missing members before you stop another"));
-    } else if count == 2 {
-        let text = "the cluster stops if one of its two voting members fails";
-        let remedy = cluster.command("member add NAME --learner --peer-urls=URL");
-        findings.push(Finding::warning(text, remedy));
-    } else if count.is_multiple_of(2) {
-        let text = format!("{count} voting members survive no more failures than {}", count - 1);
-        findings.push(Finding::warning(text, "add or remove a voting member"));
-    }
-}
-
-fn unreachable(cluster: &Cluster, findings: &mut Vec<Finding>) {
-    for state in cluster.endpoints.iter().filter(|state| state.status.is_none()) {
-        let text = format!("{} does not answer: {}", cluster.title(state), state.error);
-        let remedy = match state.member_id {
-            None if state.error.contains("not supported for learner") => {
-                "add a voting member to --endpoints".to_owned()
-            }
-            None if state.is_connected => {
-                "check --endpoints and the TLS flags, and the member's disk".to_owned()
-            }
-            None => "check --endpoints and the TLS flags".to_owned(),
-            Some(id) => or_remove(cluster, remedies::START, "If its data is lost", id),
-        };
-        findings.push(Finding::error(text, remedy));
-    }
-}
-
-/// Adds the command that removes a member to a remedy, if that is safe.
-fn or_remove(cluster: &Cluster, remedy: &str, case: &str, id: u64) -> String {
-    match remedies::remove_command(cluster, id) {
-        None => format!("{remedy}. Keep it and its files: it may have the only copy of a write"),
-        Some(remove) => format!("{remedy}. {case}: {remove}"),
-    }
 }
 
 fn lost_log(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
@@ -231,55 +159,12 @@ fn not_connected(cluster: &Cluster) -> Option<Finding> {
     Some(Finding::error(text, "start them, or repair the network, before you stop another member"))
 }
 
-/// Returns whether the metrics list connections between members, but none to this one.
-fn is_disconnected(cluster: &Cluster, member: &Member) -> bool {
-    let all = cluster.answering().map(|(state, _)| &state.metrics);
-    let peers: Vec<_> =
-        all.flat_map(|it| it.values_by("etcd_network_active_peers", "Remote")).collect();
-    let id = format!("{:x}", member.id);
-    !peers.is_empty() && !peers.iter().any(|(remote, count)| *remote == id && *count > 0.0)
-}
-
 /// Returns whether a member is meant to be a learner.
 fn stays_learner(cluster: &Cluster, id: u64) -> bool {
     let mut own = cluster.endpoints.iter().filter(|state| state.member_id == Some(id));
     own.any(|state| {
         state.is_serving_learner() || state.metrics.value("pintle_member_stays_learner").is_some()
     })
-}
-
-/// Finds a member that runs with other peer URLs than the cluster has for it. The member reports
-/// that, and so do the others: it cannot answer while it waits for a snapshot, or may be etcd.
-fn peer_url_mismatch(cluster: &Cluster, member: &Member) -> Option<Finding> {
-    let id = format!("{:x}", member.id);
-    let mut reports = cluster.endpoints.iter().map(|state| {
-        state.metrics.labels_where("pintle_peer_url_mismatch", "url", ("member_id", &id))
-    });
-    let advertised = reports.find(|urls| !urls.is_empty())?;
-    let advertised: Vec<_> = advertised.into_iter().map(str::to_owned).collect();
-    // A report lasts for some seconds after `member update`.
-    if pintle_net::have_common_url(&advertised, &member.peer_urls) {
-        return None;
-    }
-    let (advertised, listed) = (advertised.join(","), member.peer_urls.join(","));
-    let text = format!(
-        "{} advertises the peer URL {advertised}, but the cluster has {listed} for it, so it \
-         cannot get a snapshot",
-        cluster.name(member.id)
-    );
-    let update = cluster.command(&format!("member update {id} --peer-urls={advertised}"));
-    let remedy = format!("restart it with the peer URL {listed}, or if it has moved: {update}");
-    Some(Finding::warning(text, remedy))
-}
-
-/// Finds an endpoint of another cluster.
-pub(crate) fn other_cluster(cluster: &Cluster) -> Option<Finding> {
-    let ids = cluster.answering().filter_map(|(state, status)| Some((state, status.header?)));
-    let ids: Vec<_> = ids.map(|(state, header)| (&state.endpoint, header.cluster_id)).collect();
-    let (first, id) = ids.first()?;
-    let (other, _) = ids.iter().find(|(_, other)| other != id)?;
-    let text = format!("the endpoints {first} and {other} belong to different clusters");
-    Some(Finding::error(text, "examine one cluster at a time"))
 }
 
 /// Compares the member lists. Members that are behind can have an older one.
@@ -378,36 +263,6 @@ fn replication(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Find
                       For slow networks, raise --heartbeat-interval and --election-timeout";
         findings.push(Finding::warning(text, remedy));
     }
-}
-
-fn latency(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Finding>) {
-    if state.status.is_none() {
-        return;
-    }
-    let peers = state.metrics.slowest_percent("etcd_network_peer_round_trip_time_seconds");
-    let read = state.read.as_ref().and_then(|read| read.as_ref().ok()).copied();
-    for (what, time, remedy) in [
-        ("connecting to it takes", Some(state.connect_time), "check the network from here"),
-        ("a linearizable read takes", read, "check the disks and the network of the members"),
-        (
-            "1% of the round trips to other members take up to",
-            peers,
-            "check the network between the members, or raise --heartbeat-interval to the time of a \
-             round trip and --election-timeout to ten times as much",
-        ),
-    ] {
-        if let Some(time) = time.filter(|time| *time > HEARTBEAT) {
-            let text = format!("{}: {what} {}", cluster.title(state), rounded(time));
-            findings.push(Finding::warning(text, remedy));
-        }
-    }
-}
-
-/// Returns a duration with at most two decimals of milliseconds.
-pub(crate) fn rounded(time: Duration) -> GoDuration {
-    let step = if time < Duration::from_millis(10) { 10_000 } else { 1_000_000 };
-    let nanos = GoDuration::from_std(time).0;
-    GoDuration(nanos - nanos % step)
 }
 
 fn clocks(cluster: &Cluster, findings: &mut Vec<Finding>) {

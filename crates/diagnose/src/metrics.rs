@@ -79,6 +79,21 @@ impl Metrics {
         samples.filter_map(|sample| label_value(&sample.labels, label)).collect()
     }
 
+    /// Returns whether the member has another one in its list.
+    pub(crate) fn knows(&self, member_id: u64) -> bool {
+        self.has_peer("etcd_network_known_peers", member_id)
+    }
+
+    /// Returns whether the member has a connection to another one.
+    pub(crate) fn is_connected_to(&self, member_id: u64) -> bool {
+        self.has_peer("etcd_network_active_peers", member_id)
+    }
+
+    fn has_peer(&self, name: &str, member_id: u64) -> bool {
+        let (peers, id) = (self.values_by(name, "Remote"), format!("{member_id:x}"));
+        peers.iter().any(|(remote, count)| *remote == id && *count > 0.0)
+    }
+
     /// Returns whether the member runs pintle.
     pub fn is_pintle(&self) -> bool {
         self.samples.iter().any(|sample| sample.name.starts_with("pintle_"))

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use pintle_goformat::human_bytes;
 use pintle_print::finding::Severity;
-use pintle_proto::etcdserverpb::{Member, StatusResponse};
+use pintle_proto::etcdserverpb::Member;
 
 use crate::{Cluster, backups, way_back};
 
+const LINE_WIDTH: usize = 80;
 const NAME_WIDTH: usize = 16;
 const ADDRESS_WIDTH: usize = 23;
 
@@ -21,9 +22,11 @@ impl Cluster {
 
     /// Returns the error for a cluster in which nobody has answered.
     pub fn describe_silence(&self) -> String {
-        let reasons =
-            self.endpoints.iter().map(|state| format!("\n  {}: {}", state.endpoint, state.error));
-        format!("no member reports its status{}", String::from_iter(reasons))
+        let mut text = "no member reports its status".to_owned();
+        for state in &self.endpoints {
+            text.extend(state.absence.iter().map(|it| format!("\n  {} {it}", state.endpoint)));
+        }
+        text + "\n`pintle diagnose` has the remedies."
     }
 
     /// Returns a line for each member, and some about the whole cluster.
@@ -31,13 +34,18 @@ impl Cluster {
         let mut rows = vec![["MEMBER", "ADDRESS", "ROLE", "LAG", "SPACE"].map(str::to_owned)];
         rows.extend(self.members().iter().map(|member| self.row(member)));
         rows[1..].sort();
-        let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
+        // The state of an absent member takes the place of the last three columns.
+        let width = |at: usize| {
+            let cells = rows.iter().filter(|row| at < 2 || !row[4].is_empty());
+            cells.map(|row| row[at].chars().count()).max().unwrap_or(0)
+        };
         let [names, addresses, roles, lags] = [0, 1, 2, 3].map(width);
         let mut text = String::new();
         for [name, address, role, lag, space] in &rows {
-            text += &format!(
-                "{name:names$}  {address:addresses$}  {role:roles$}  {lag:>lags$}  {space}\n"
+            let line = format!(
+                "{name:names$}  {address:addresses$}  {role:roles$}  {lag:>lags$}  {space}"
             );
+            text += &format!("{}\n", line.trim_end());
         }
         text += &format!("\nLeader:  {}\n", self.describe_leader());
         text += &format!("Alarms:  {}\n", self.describe_alarms());
@@ -46,17 +54,20 @@ impl Cluster {
         if let Some(lines) = way_back::summary(self) {
             text += &format!("Return:  {}\n", lines.join("\n         "));
         }
-        let findings = crate::findings(self);
-        if findings.iter().any(|finding| finding.severity != Severity::Info) {
-            text += "\n`pintle diagnose` has warnings, and their remedies.\n";
-        }
-        text
+        text + &self.describe_worst_finding().unwrap_or_default()
     }
 
-    fn status_of(&self, member: &Member) -> Option<&StatusResponse> {
-        self.answering()
-            .find(|(state, _)| state.member_id == Some(member.id))
-            .map(|(_, status)| status)
+    fn describe_worst_finding(&self) -> Option<String> {
+        let mut findings = crate::findings(self);
+        findings.retain(|finding| finding.severity != Severity::Info);
+        let worst = findings.iter().min_by_key(|finding| finding.severity)?;
+        let more = match findings.len() - 1 {
+            0 => String::new(),
+            1 => ", and 1 more finding".to_owned(),
+            count => format!(", and {count} more findings"),
+        };
+        let text = format!("{}: {}.", worst.severity, worst.text);
+        Some(format!("\n{}\n", wrap(&format!("{text} `pintle diagnose` has the remedy{more}."))))
     }
 
     fn row(&self, member: &Member) -> [String; 5] {
@@ -64,8 +75,12 @@ impl Cluster {
         let address = member.client_urls.first().and_then(|url| url.split("://").last());
         let address = shorten(address.unwrap_or("-"), ADDRESS_WIDTH);
         let Some(status) = self.status_of(member) else {
-            let role = if self.was_not_asked(member) { "not asked" } else { "no answer" };
-            return [name, address, role.into(), "-".into(), "-".into()];
+            let state = match self.absence_of(member) {
+                Some(absence) => absence.state(),
+                None if member.name.is_empty() => "not started",
+                None => "not asked",
+            };
+            return [name, address, state.into(), String::new(), String::new()];
         };
         let role = match self.leader() {
             _ if member.is_learner => "learner",
@@ -103,6 +118,20 @@ impl Cluster {
             (false, _) => Vec::from_iter(names).join(", ") + ", so writes are refused",
         }
     }
+}
+
+/// Breaks a text into lines between its words.
+fn wrap(text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + word.chars().count() < LINE_WIDTH => {
+                *line += &format!(" {word}");
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines.join("\n")
 }
 
 /// Leaves out the middle of a long text, since names tend to differ at one of their ends.

@@ -1,7 +1,6 @@
 //! The quotas of prefixes, and the prefixes that have filled a store.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use pintle_client::{ClusterClient, Error as CallError};
 use pintle_goformat::human_bytes;
@@ -14,40 +13,46 @@ use pintle_proto::pintlepb::{
 };
 use tokio::time::Instant;
 
-use crate::Cluster;
 use crate::probe::ask_each;
+use crate::{Cluster, EndpointState};
 
 const LISTED_PREFIXES: u64 = 5;
 const WARNING_PERCENT: u64 = 80;
 
-/// The replies of the members about prefixes.
+/// The largest prefixes, during a NOSPACE alarm.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Prefixes {
-    /// The quotas of each member that takes writes, by its title.
-    quotas: Vec<(String, QuotasResponse)>,
-    /// The largest prefixes, during a NOSPACE alarm.
     largest: Vec<PrefixUsage>,
 }
 
-pub(crate) async fn examine(cluster: &Cluster, deadline: Instant) -> Prefixes {
-    let members =
-        cluster.answering().filter(|(it, status)| !status.is_learner || it.is_serving_learner());
-    let members: Vec<_> = members.map(|(state, _)| state).collect();
-    let mut prefixes = Prefixes::default();
-    if members.iter().any(|it| it.metrics.value("pintle_quota_file_valid").is_some()) {
-        let ask = |client: ClusterClient| async move {
-            match client.read(&QuotasRequest { limit: LISTED_PREFIXES, serializable: true }).await {
-                Err(CallError::Status { code: Code::Unimplemented, .. }) => {
-                    Some(QuotasResponse::default())
-                }
-                reply => reply.ok(),
-            }
-        };
-        let replies = members.iter().zip(ask_each(&members, deadline, ask).await);
-        prefixes.quotas =
-            replies.filter_map(|(it, reply)| Some((cluster.title(it), reply?))).collect();
+fn takes_writes(state: &EndpointState) -> bool {
+    state.status.as_ref().is_some_and(|status| !status.is_learner) || state.is_serving_learner()
+}
+
+/// Adds the quotas of each member that takes writes, if any member has some.
+pub(crate) async fn add_quotas(cluster: &mut Cluster, deadline: Instant) {
+    let members = Vec::from_iter(cluster.endpoints.iter().filter(|state| takes_writes(state)));
+    if members.iter().all(|it| it.metrics.value("pintle_quota_file_valid").is_none()) {
+        return;
     }
-    let pintle = members.iter().find(|it| it.metrics.is_pintle()).and_then(|it| it.client.clone());
+    let ask = |client: ClusterClient| async move {
+        match client.read(&QuotasRequest { limit: LISTED_PREFIXES, serializable: true }).await {
+            Err(CallError::Status { code: Code::Unimplemented, .. }) => {
+                Some(QuotasResponse::default())
+            }
+            reply => reply.ok(),
+        }
+    };
+    let replies = ask_each(&members, deadline, ask).await;
+    for (state, reply) in cluster.endpoints.iter_mut().filter(|it| takes_writes(it)).zip(replies) {
+        state.quotas = reply;
+    }
+}
+
+pub(crate) async fn examine(cluster: &Cluster, deadline: Instant) -> Prefixes {
+    let mut members = cluster.endpoints.iter().filter(|state| takes_writes(state));
+    let mut prefixes = Prefixes::default();
+    let pintle = members.find(|it| it.metrics.is_pintle()).and_then(|it| it.client.clone());
     let is_full = cluster.alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Nospace);
     if let Some(client) = pintle.filter(|_| is_full) {
         let request = UsageRequest {
@@ -90,30 +95,18 @@ impl Prefixes {
         let sizes = sizes.collect::<Vec<_>>().join(", ");
         if sizes.is_empty() { sizes } else { format!(". The largest prefixes are {sizes}") }
     }
+}
 
-    pub(crate) fn findings(&self) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        if BTreeSet::from_iter(self.quotas.iter().map(|(_, it)| &it.digest)).len() > 1 {
-            let rules = self.quotas.iter().map(|(title, it)| match it.digest.as_str() {
-                "" => format!("{title} has none"),
-                digest => format!("{title} has the rules {digest}"),
-            });
-            let text =
-                format!("the quotas of prefixes differ: {}", rules.collect::<Vec<_>>().join(", "));
-            findings.push(Finding::warning(
-                text,
-                "run pintle with the same --quota-file on all members",
-            ));
-        }
-        for (title, _) in self.quotas.iter().filter(|(_, it)| it.outdated) {
-            let text = format!("{title} cannot use its --quota-file, and would not start with it");
-            findings
-                .push(Finding::warning(text, "correct the file; the member's log names the line"));
-        }
-        let fullest = self.quotas.iter().map(|(_, it)| &it.quotas).find(|it| !it.is_empty());
-        findings.extend(fullest.into_iter().flatten().filter_map(nearly_full));
-        findings
-    }
+/// Returns the findings about quota files and full prefixes.
+pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let replies = || cluster.endpoints.iter().filter_map(|it| Some((it, it.quotas.as_ref()?)));
+    let outdated = replies().filter(|(_, reply)| reply.outdated).map(|(state, _)| {
+        let title = cluster.title(state);
+        let text = format!("{title} cannot use its --quota-file, and would not start with it");
+        Finding::warning(text, "correct the file; the member's log names the line")
+    });
+    let fullest = replies().map(|(_, reply)| &reply.quotas).find(|quotas| !quotas.is_empty());
+    outdated.chain(fullest.into_iter().flatten().filter_map(nearly_full)).collect()
 }
 
 fn nearly_full(quota: &PrefixQuota) -> Option<Finding> {

@@ -7,7 +7,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use pintle_client::{
-    ClusterClient, Connector, DialOptions, Error as CallError, HttpClient, HttpOptions,
+    ClusterClient, ConnectionProblems, Connector, DialOptions, Error as CallError, HttpClient,
+    HttpOptions,
 };
 use pintle_env::{Clock as _, RealClock};
 use pintle_net::CertificateInfo;
@@ -17,16 +18,20 @@ use pintle_proto::etcdserverpb::{
     AlarmRequest, LeaseLeasesRequest, Member, MemberListRequest, RangeRequest, StatusRequest,
     StatusResponse,
 };
+use pintle_proto::pintlepb::{QuotasResponse, ReportRequest, ReportResponse};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::absence::{self, Absence, Refusal};
 use crate::metrics::Metrics;
-use crate::{Cluster, access, hashes, key_usage, v2_keys};
+use crate::{Cluster, access, hashes, key_usage, peer_ports, v2_keys};
 
 /// The gRPC status codes for a read without a user or permission. The member has a leader then.
 pub(crate) const NOT_ALLOWED: [Code; 2] = [Code::InvalidArgument, Code::PermissionDenied];
 /// The time between two looks at a member's progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time in which members connect to one that has just started.
+const RECONNECT_TIME: Duration = Duration::from_secs(2);
 /// A slower response does not tell when the member has read its clock.
 const MAX_CLOCK_DELAY: Duration = Duration::from_secs(1);
 
@@ -42,7 +47,7 @@ pub struct Checks {
 /// The reason why there is no examination.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A member has rejected the user name or the password.
+    /// No member answers, and one has rejected the user name or the password.
     #[error("{0}")]
     Login(String),
     /// An endpoint or the token is not valid.
@@ -58,11 +63,7 @@ pub struct EndpointState {
     /// The member, if it is known.
     pub member_id: Option<u64>,
     /// The reason why there is no status.
-    pub(crate) error: String,
-    /// The server has rejected the user name or the password.
-    pub(crate) rejects_login: bool,
-    /// The endpoint has accepted a connection.
-    pub(crate) is_connected: bool,
+    pub(crate) absence: Option<Absence>,
     /// The time for connecting, with the TLS handshake.
     pub(crate) connect_time: Duration,
     /// The certificate of the server, even if it is not accepted.
@@ -81,6 +82,10 @@ pub struct EndpointState {
     pub(crate) client: Option<ClusterClient>,
     /// The metrics; empty if they are not available.
     pub metrics: Metrics,
+    /// Its settings and the certificates of its clients, which pintle reports to root.
+    pub(crate) report: Option<ReportResponse>,
+    /// Its quotas of prefixes, if it takes writes and any member has such quotas.
+    pub(crate) quotas: Option<QuotasResponse>,
     /// The member's clock, in seconds since 1970.
     pub(crate) clock: Option<i64>,
     /// The member's clock minus the one of this host, in seconds.
@@ -88,6 +93,16 @@ pub struct EndpointState {
 }
 
 impl EndpointState {
+    pub(crate) fn cluster_id(&self) -> Option<u64> {
+        Some(self.status.as_ref()?.header?.cluster_id)
+    }
+
+    /// Drops the replies, which are not those of the member that was looked for.
+    pub(crate) fn disown(&mut self, absence: Absence) {
+        let endpoint = std::mem::take(&mut self.endpoint);
+        *self = Self { endpoint, absence: Some(absence), ..Self::default() };
+    }
+
     /// Returns whether the member is a voter that reads with a quorum, and does not fail to write.
     pub(crate) fn works(&self) -> bool {
         matches!(self.read, Some(Ok(_)))
@@ -124,8 +139,11 @@ struct Prober {
 /// Asks all members for their status, their member list and their metrics. Except for logins, this
 /// adds nothing to their logs.
 pub async fn survey(connector: &Connector, command_timeout: Duration) -> Result<Cluster, Error> {
+    // The state of each endpoint tells more than the errors of its connections.
+    let mut connector = connector.clone();
+    connector.options.problems = ConnectionProblems::default();
     let (prober, endpoints) =
-        (Prober::new(connector, command_timeout), &connector.options.endpoints);
+        (Prober::new(&connector, command_timeout), &connector.options.endpoints);
     let target = |endpoint: &str| {
         let client = connector.client_at(endpoint)?.with_deadline(Instant::now() + command_timeout);
         Ok::<_, CallError>((endpoint.to_owned(), client))
@@ -138,10 +156,8 @@ pub async fn survey(connector: &Connector, command_timeout: Duration) -> Result<
     let (mut states, mut known) = (Vec::new(), HashSet::new());
     while let Some(state) = probes.join_next().await {
         let state: EndpointState = state.expect("a probe does not panic");
-        if state.rejects_login {
-            return Err(Error::Login(state.error));
-        }
         known.extend(state.member_id);
+        let cluster_id = state.cluster_id().unwrap_or_default();
         for member in &state.members {
             let urls = own_urls(member, &state.members);
             let is_given = endpoints.iter().any(|endpoint| has_url(&urls, endpoint));
@@ -152,9 +168,16 @@ pub async fn survey(connector: &Connector, command_timeout: Duration) -> Result<
             for url in &urls {
                 targets.push(target(url)?);
             }
-            probes.spawn(prober.clone().probe(Some(member.id), targets));
+            probes.spawn(prober.clone().probe(Some((cluster_id, member.id)), targets));
         }
         states.push(state);
+    }
+    if states.iter().all(|state| state.status.is_none()) {
+        for absence in states.iter().flat_map(|state| &state.absence) {
+            if let Absence::RefusesLogin { refusal: Refusal::User, reason } = absence {
+                return Err(Error::Login(reason.clone()));
+            }
+        }
     }
     Ok(Cluster::new(states, unix_seconds(&prober.clock)))
 }
@@ -171,6 +194,7 @@ pub async fn examine(
     let deadline = || Instant::now() + command_timeout;
     cluster.peer_certificates = prober.peer_certificates(cluster.members()).await;
     cluster.client_certificate = prober.tls.client.as_ref().and_then(|tls| tls.certificate());
+    prober.wait_for_peer_connections(&mut cluster).await;
     probe_writes(&mut cluster, command_timeout).await;
     prober.probe_syncs(&mut cluster).await;
     if let Some(endpoint) = cluster.working_endpoint().map(str::to_owned) {
@@ -181,6 +205,8 @@ pub async fn examine(
                 v2_keys::count(&endpoint, prober.tls, prober.command_timeout).await;
         }
     }
+    add_reports(&mut cluster, deadline()).await;
+    crate::prefixes::add_quotas(&mut cluster, deadline()).await;
     cluster.prefixes = crate::prefixes::examine(&cluster, deadline()).await;
     if checks.hashes {
         cluster.comparison = hashes::examine(&cluster, deadline()).await;
@@ -242,14 +268,20 @@ async fn probe_writes(cluster: &mut Cluster, time_limit: Duration) {
 }
 
 async fn wait_for_entry_after(client: &ClusterClient, index: u64) -> Result<(), CallError> {
-    while read_status(client).await?.raft_applied_index <= index {
+    while client.read(&StatusRequest {}).await?.raft_applied_index <= index {
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn read_status(client: &ClusterClient) -> Result<StatusResponse, CallError> {
-    client.read(&StatusRequest {}).await
+async fn add_reports(cluster: &mut Cluster, deadline: Instant) {
+    let is_asked = |state: &EndpointState| state.status.is_some() && state.may_be_pintle();
+    let members = Vec::from_iter(cluster.endpoints.iter().filter(|state| is_asked(state)));
+    let ask = |client: ClusterClient| async move { client.read(&ReportRequest {}).await.ok() };
+    let reports = ask_each(&members, deadline, ask).await;
+    for (state, report) in cluster.endpoints.iter_mut().filter(|it| is_asked(it)).zip(reports) {
+        state.report = report;
+    }
 }
 
 /// Adds the replies that are the same from all members.
@@ -295,46 +327,41 @@ impl Prober {
     }
 
     /// Returns the replies of the first of several endpoints of a member that works, or else the
-    /// error of the first one.
+    /// error of the first one. `ids` are those of the cluster and of the member, if they are known.
     async fn probe(
         self,
-        member: Option<u64>,
+        ids: Option<(u64, u64)>,
         targets: Vec<(String, ClusterClient)>,
     ) -> EndpointState {
         let mut failed = None;
         for (endpoint, client) in targets {
             let mut state = self.probe_endpoint(endpoint, &client).await;
-            if let (Some(expected), Some(found)) = (member, state.member_id)
-                && expected != found
-            {
-                let error = format!("this URL leads to the member {found:x}");
-                state = EndpointState { endpoint: state.endpoint, error, ..Default::default() };
+            match ids.zip(state.cluster_id().zip(state.member_id)) {
+                Some(((expected, _), (found, _))) if expected != found => {
+                    state.disown(Absence::InOtherCluster(found));
+                }
+                Some(((_, expected), (_, found))) if expected != found => {
+                    state.disown(Absence::down(format!("this URL leads to the member {found:x}")));
+                }
+                _ => {}
             }
             if state.status.is_some() {
                 return state;
             }
-            failed.get_or_insert(EndpointState { member_id: member, ..state });
+            failed.get_or_insert(EndpointState { member_id: ids.map(|(_, id)| id), ..state });
         }
         failed.unwrap_or_default()
     }
 
     async fn probe_endpoint(&self, endpoint: String, client: &ClusterClient) -> EndpointState {
         let mut state = EndpointState { endpoint, ..EndpointState::default() };
-        if let Err(error) = self.connect(&mut state).await {
-            state.error = reason(error);
-            return state;
-        }
-        let status = match read_status(client).await {
+        let status = match self.connect(&mut state).await {
+            Ok(()) => absence::read_status(client, &state.endpoint, &self.tls).await,
+            Err(absence) => Err(absence),
+        };
+        let status = match status {
             Ok(status) => status,
-            Err(error) => {
-                state.rejects_login = matches!(
-                    error,
-                    CallError::Authentication(_)
-                        | CallError::Status { code: Code::InvalidArgument, .. }
-                );
-                state.error = reason(error);
-                return state;
-            }
+            Err(absence) => return EndpointState { absence: Some(absence), ..state },
         };
         state.member_id = status.header.map(|header| header.member_id);
         // Only the reads of voters show a quorum, and without a leader a read would only wait.
@@ -359,6 +386,17 @@ impl Prober {
         (state.metrics, state.clock) = (metrics, clock);
         let clock = clock.filter(|_| start.elapsed() < MAX_CLOCK_DELAY);
         state.clock_offset = clock.map(|clock| clock - unix_seconds(&self.clock));
+    }
+
+    /// Reads the metrics again while they lack a connection between members.
+    async fn wait_for_peer_connections(&self, cluster: &mut Cluster) {
+        let deadline = Instant::now() + RECONNECT_TIME;
+        while !peer_ports::closed(cluster).is_empty() && Instant::now() < deadline {
+            sleep(RECONNECT_TIME / 4).await;
+            for state in cluster.endpoints.iter_mut().filter(|state| state.metrics.is_pintle()) {
+                self.add_metrics(state).await;
+            }
+        }
     }
 
     /// Finds syncs that hang in members of pintle, whose requests do not wait for the db file.
@@ -392,19 +430,15 @@ impl Prober {
     }
 
     /// Connects, and adds time and certificate.
-    async fn connect(&self, state: &mut EndpointState) -> Result<(), CallError> {
+    async fn connect(&self, state: &mut EndpointState) -> Result<(), Absence> {
         let start = Instant::now();
-        let connecting = pintle_client::connect(&state.endpoint, &self.tls);
-        let result = timeout(self.dial_timeout, connecting).await;
-        let result = result.unwrap_or(Err(CallError::Timeout));
+        let result = absence::connect(&state.endpoint, &self.tls, self.dial_timeout).await;
         state.connect_time = start.elapsed();
-        let stream = match &result {
+        state.certificate = match &result {
             Ok(stream) => stream.peer_certificate(),
-            Err(CallError::Timeout) => None,
-            Err(_) => self.certificate(&state.endpoint).await,
+            Err(Absence::RefusesLogin { .. }) => self.certificate(&state.endpoint).await,
+            Err(_) => None,
         };
-        state.certificate = stream;
-        state.is_connected = result.is_ok();
         result.map(drop)
     }
 

@@ -1,21 +1,12 @@
 //! Disks, space, alarms, and what occupies the space.
 
-use std::time::Duration;
-
 use pintle_goformat::human_bytes;
 use pintle_print::finding::Finding;
 use pintle_proto::etcdserverpb::{AlarmType, StatusResponse};
 
-use crate::members::rounded;
-use crate::{Cluster, EndpointState, Metrics, remedies};
+use crate::speed::{COMMITS, SYNCS, rounded};
+use crate::{Cluster, EndpointState, remedies};
 
-/// Disks on which more than 1% of the operations take longer are slow. These are buckets of the
-/// histograms; etcd recommends 10 ms for the log and 25 ms for the db file.
-const MAX_SYNC_TIME: Duration = Duration::from_millis(16);
-const MAX_COMMIT_TIME: Duration = Duration::from_millis(32);
-/// pintle commits the writes of seconds at once, and requests do not wait for that. This is the
-/// bucket of etcd's alert for commits, which fires at 250 ms.
-const MAX_DEFERRED_COMMIT_TIME: Duration = Duration::from_millis(256);
 /// The parts of the quota from which on there is a warning or an error.
 const NEARLY_FULL: f64 = 0.8;
 const FULL: f64 = 0.95;
@@ -25,10 +16,6 @@ const MIN_FREE_BYTES: u64 = 100 << 20;
 const MANY_REVISIONS: i64 = 10_000;
 /// With more leases, each change of the leader takes long.
 const MANY_LEASES: usize = 100_000;
-
-/// The metrics of the log and of the db file.
-const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds";
-const COMMITS: &str = "etcd_disk_backend_commit_duration_seconds";
 
 /// Returns the findings about disks and space.
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
@@ -40,7 +27,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         findings.push(summary(cluster, state, status));
     }
     compactions(cluster, &mut findings);
-    findings.extend(cluster.prefixes.findings());
+    findings.extend(crate::prefixes::findings(cluster));
     keys(cluster, &mut findings);
     findings
 }
@@ -85,35 +72,6 @@ fn disk(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Finding>) {
         let text = format!("the disk of {title} is nearly full: {left} are left");
         let remedy = "enlarge its volume or free space on it; the member stops when it is full";
         findings.push(Finding::warning(text, remedy));
-    }
-    let max_commit_time =
-        if state.metrics.is_pintle() { MAX_DEFERRED_COMMIT_TIME } else { MAX_COMMIT_TIME };
-    for (what, histogram, limit) in [
-        ("syncs of the log", SYNCS, MAX_SYNC_TIME),
-        ("commits to the db file", COMMITS, max_commit_time),
-    ] {
-        if let Some(time) = state.metrics.slowest_percent(histogram).filter(|time| *time > limit) {
-            let delays = format!("1% of the {what} take up to {}", rounded(time));
-            let count = state.metrics.value(&format!("{histogram}_count")).unwrap_or_default();
-            let slow_seconds = count / 100.0 * limit.as_secs_f64();
-            findings.push(slow_disk(&cluster.title(state), &state.metrics, &delays, slow_seconds));
-        }
-    }
-}
-
-/// Names the CPU quota too if its pauses are long enough to explain the slowest calls of the disk.
-fn slow_disk(title: &str, metrics: &Metrics, delays: &str, slow_seconds: f64) -> Finding {
-    let remedy =
-        "give the data directory an SSD of its own, or the member priority: ionice -c2 -n0 -p PID";
-    match metrics.value("pintle_cpu_throttled_seconds_total").filter(|it| *it > slow_seconds) {
-        Some(seconds) => Finding::warning(
-            format!(
-                "{title} has too little CPU or a slow disk: its CPU quota has paused it for \
-                 {seconds:.1} s, and {delays}"
-            ),
-            format!("raise its CPU limit. If the delays remain, {remedy}"),
-        ),
-        None => Finding::warning(format!("{title} has a slow disk: {delays}"), remedy),
     }
 }
 
@@ -223,7 +181,15 @@ fn compactions(cluster: &Cluster, findings: &mut Vec<Finding>) {
     let compacted = |state: &EndpointState| {
         state.metrics.value("etcd_debugging_mvcc_compact_revision").is_none_or(|it| it > 0.0)
     };
-    if revision < MANY_REVISIONS || cluster.answering().any(|(state, _)| compacted(state)) {
+    // The leader compacts. The first time, it waits for a whole period.
+    let will_compact = |(state, status): (&EndpointState, &StatusResponse)| {
+        state.member_id == Some(status.leader)
+            && state.metrics.value("pintle_auto_compaction") == Some(1.0)
+    };
+    if revision < MANY_REVISIONS
+        || cluster.answering().any(|(state, _)| compacted(state))
+        || cluster.answering().any(will_compact)
+    {
         return;
     }
     let times = cluster.answering().filter_map(|(state, status)| time_until_full(state, status));

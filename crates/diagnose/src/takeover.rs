@@ -1,5 +1,6 @@
 //! The findings of `takeover check` about the versions of etcd.
 
+mod auth_limits;
 mod limits;
 
 use std::ops::Range;

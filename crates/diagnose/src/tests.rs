@@ -1,5 +1,7 @@
 //! The findings of recorded replies.
 
+mod absences;
+mod reports;
 mod takeover;
 
 use std::time::Duration;
@@ -9,7 +11,7 @@ use pintle_proto::etcdserverpb::{AlarmMember, Member, ResponseHeader, StatusResp
 
 use crate::hashes::{Comparison, Sample, compare};
 use crate::metrics::Metrics;
-use crate::{Access, Cluster, EndpointState, findings};
+use crate::{Absence, Access, Cluster, EndpointState, findings};
 
 const NOW: i64 = 1_800_000_000;
 
@@ -72,6 +74,13 @@ fn after(change: fn(&mut EndpointState)) -> Vec<String> {
     problems(endpoints).into_iter().map(|finding| finding.text).collect()
 }
 
+/// Replaces the replies of a member by its absence.
+fn leave(state: &mut EndpointState, absence: Absence) {
+    let member_id = state.member_id;
+    state.disown(absence);
+    state.member_id = member_id;
+}
+
 fn status(state: &mut EndpointState) -> &mut StatusResponse {
     state.status.as_mut().expect("the member answers")
 }
@@ -124,7 +133,7 @@ fn names_a_member_that_does_not_answer() {
     let mut endpoints = healthy();
     endpoints[1] = EndpointState {
         endpoint: "10.0.0.2:2379".to_owned(),
-        error: "connection refused".to_owned(),
+        absence: Some(Absence::down("connection refused")),
         ..EndpointState::default()
     };
     let findings = problems(endpoints);
@@ -132,8 +141,8 @@ fn names_a_member_that_does_not_answer() {
     assert_eq!(
         texts,
         [
-            "warning: 2 of 3 voting members answer, and all of them are needed. Remedy: start the \
-             missing members before you stop another",
+            "warning: 2 of 3 voting members answer, and all of them are needed. Remedy: bring the \
+             missing members back before you stop another",
             "error: m2 (10.0.0.2:2379) does not answer: connection refused. Remedy: start it, or \
              check its client URL and its disk. Copy its data directory first if another member \
              was restored, rolled back or wiped meanwhile: the leader may overwrite writes that \
@@ -147,7 +156,7 @@ fn names_a_member_that_does_not_answer() {
 fn explains_why_a_cluster_is_not_available() {
     let mut endpoints = healthy();
     for state in &mut endpoints[1..] {
-        (state.status, state.read, state.error) = (None, None, "timeout".to_owned());
+        leave(state, Absence::down("timeout"));
     }
     endpoints[0].read = Some(Err("there is no leader".to_owned()));
     let findings = problems(endpoints);
@@ -160,7 +169,8 @@ fn explains_why_a_cluster_is_not_available() {
     assert!(findings.iter().all(|it| it.remedy.contains("first if another member was restored")));
     // Without any reply, there is no member list either.
     let endpoint = "localhost:1".to_owned();
-    let findings = problems(vec![EndpointState { endpoint, ..EndpointState::default() }]);
+    let absence = Some(Absence::down("timeout"));
+    let findings = problems(vec![EndpointState { endpoint, absence, ..EndpointState::default() }]);
     assert_eq!(findings[0].remedy, "check --endpoints and the TLS flags");
 }
 
@@ -186,8 +196,9 @@ fn finds_differences_between_members() {
 fn finds_endpoints_that_lead_elsewhere() {
     let texts = after(|state| {
         status(state).header = Some(ResponseHeader { cluster_id: 7, ..Default::default() });
+        state.endpoint = "http://10.0.1.2:2379".to_owned();
     });
-    let expected = "the endpoints http://10.0.0.1:2379 and http://10.0.0.2:2379 belong to \
+    let expected = "the endpoints http://10.0.0.1:2379 and http://10.0.1.2:2379 belong to \
                     different clusters";
     assert_eq!(texts, [expected]);
     // The second member advertises the URL of the first one.
@@ -267,6 +278,61 @@ fn tells_when_a_store_without_compactions_is_full() {
 }
 
 #[test]
+fn a_young_cluster_is_not_told_to_compact_if_its_leader_will() {
+    for (compacting, warnings) in [(0, 0), (1, 1)] {
+        let mut endpoints = healthy();
+        for (at, state) in endpoints.iter_mut().enumerate() {
+            state.metrics = Metrics::parse(&format!(
+                "etcd_debugging_mvcc_compact_revision -1\npintle_auto_compaction {}\n",
+                u8::from(at == compacting)
+            ));
+        }
+        let found = problems(endpoints).into_iter().filter(|it| it.text.contains("compacted"));
+        assert_eq!(found.count(), warnings);
+    }
+}
+
+#[test]
+fn the_status_ends_with_the_worst_finding() {
+    let mut endpoints = healthy();
+    let end = |endpoints: &[EndpointState]| {
+        let overview = compared(endpoints.to_vec()).overview();
+        assert!(overview.lines().all(|line| line.chars().count() <= 80), "{overview}");
+        overview.rsplit("\n\n").next().unwrap_or_default().replace('\n', " ")
+    };
+    assert!(end(&endpoints).starts_with("Leader:"));
+    endpoints[0].connect_time = Duration::from_secs(1);
+    assert!(end(&endpoints).starts_with("warning: m1 (http://10.0.0.1:2379): connecting"));
+    status(&mut endpoints[1]).db_size = 1_900_000_000;
+    assert!(end(&endpoints).contains("uses 88% of its quota"));
+    leave(&mut endpoints[2], Absence::WaitsForQuorum);
+    assert_eq!(
+        end(&endpoints),
+        "error: m3 (http://10.0.0.3:2379) is waiting for a quorum: it runs, but has no leader. \
+         `pintle diagnose` has the remedy, and 3 more findings. "
+    );
+}
+
+#[test]
+fn finds_a_member_that_others_of_pintle_cannot_connect_to() {
+    let with_peers = |program: &str, reached: [&[u64]; 3]| {
+        let mut endpoints = healthy();
+        for (state, ids) in endpoints.iter_mut().zip(reached) {
+            let peer = |kind, id: &u64| format!("etcd_network_{kind}_peers{{Remote=\"{id}\"}} 1\n");
+            let known = [1, 2, 3].iter().map(|id| peer("known", id));
+            let peers = String::from_iter(known.chain(ids.iter().map(|id| peer("active", id))));
+            state.metrics = Metrics::parse(&format!("{peers}{program}_x 1"));
+        }
+        let found = crate::peer_ports::findings(&compared(endpoints));
+        Vec::from_iter(found.iter().map(|it| it.text.split(" at ").next().unwrap().to_owned()))
+    };
+    assert_eq!(with_peers("pintle", [&[2, 3], &[1, 3], &[1, 2]]), [""; 0]);
+    assert_eq!(with_peers("pintle", [&[2], &[1], &[1, 2]]), ["m1, m2 cannot connect to m3"]);
+    assert_eq!(with_peers("pintle", [&[2, 3], &[1], &[1, 2]]), ["m2 cannot connect to m3"]);
+    assert_eq!(with_peers("etcd", [&[2], &[1], &[1, 2]]), [""; 0]);
+}
+
+#[test]
 fn finds_alarms_and_problems_of_users() {
     let mut cluster = Cluster::new(healthy(), NOW);
     cluster.alarms = vec![AlarmMember { member_id: 2, alarm: 1 }];
@@ -286,7 +352,7 @@ fn finds_alarms_and_problems_of_users() {
 /// Faults of a member, with a part of their errors.
 type Fault = (fn(&mut EndpointState), &'static str);
 const FAULTS: [Fault; 6] = [
-    (|it| (it.status, it.read) = (None, None), "does not answer"),
+    (|it| leave(it, Absence::down("timeout")), "does not answer"),
     (|it| status(it).errors.push("etcdserver: raft log lost".into()), "lost a part of its log"),
     (|it| (status(it).leader, it.read) = (0, Some(Err(String::new()))), "is cut off"),
     (|it| it.read = Some(Err(String::new())), "cannot serve linearizable reads"),

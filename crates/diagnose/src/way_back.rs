@@ -29,12 +29,15 @@ pub(crate) fn summary(cluster: &Cluster) -> Option<Vec<String>> {
             .then(|| vec![text.to_owned()]);
     };
     pintles_where(cluster, |_, _| true)?;
-    if version > Version(3, 5) && pintles_where(cluster, |state, _| serves_v2(state)).is_some() {
+    let has_v2 = pintles_where(cluster, |state, _| serves_v2(state)).is_some();
+    if version > Version(3, 5) && has_v2 {
         return Some(vec![format!("not possible, because etcd {version} has no v2 API")]);
     }
     // After a downgrade, the db files follow the cluster version a moment later.
     let stored = cluster.answering().filter_map(|(_, it)| Version::parse(&it.storage_version));
-    let mut lines = vec![format!("to etcd {}", stored.fold(version, Version::max))];
+    let reason =
+        if has_v2 { ". The version cannot rise while a member has --enable-v2." } else { "" };
+    let mut lines = vec![format!("to etcd {}{reason}", stored.fold(version, Version::max))];
     lines.extend(obstacles(cluster, version).iter().map(|it| it.summary.to_owned()));
     Some(lines)
 }

@@ -15,6 +15,7 @@ pub(super) const COMMAND: Command = Command {
     long: "Shows the members, their leader and space, alarms, and the age of the backup.\n\
            LAG is the number of log entries by which a member is behind.\n\
            Return names the version of etcd that can take the place of pintle.\n\
+           The last lines have the worst finding of `pintle diagnose`.\n\
            The exit code is 1 if the cluster has no leader.",
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

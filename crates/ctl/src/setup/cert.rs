@@ -2,6 +2,7 @@
 
 mod add;
 mod new_address;
+mod old_clients;
 mod renew;
 mod revoke;
 mod rotate;

@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use pintle_client::{ClusterClient, DialOptions, Error as CallError};
 use pintle_net::{ClientTls, Offer, TlsInfo, Url};
+use pintle_proto::Code;
 use pintle_proto::authpb::UserAddOptions;
 use pintle_proto::etcdserverpb::{
-    AuthUserAddRequest, AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, Member,
-    MemberListRequest,
+    AuthUserAddRequest, AuthUserDeleteRequest, AuthUserGetRequest, AuthUserGrantRoleRequest,
+    AuthUserListRequest, Member, MemberListRequest,
 };
+use pintle_proto::pintlepb::{ReportRequest, ReportResponse};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::authority::read_certificate;
 use super::folder::{Folder, host_user};
+use super::host::Host;
 use super::register::Rotation;
 use crate::Error;
 
@@ -40,10 +43,19 @@ pub(super) async fn call<T>(
     admins: &[String],
     calls: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
 ) -> Result<(String, T), Error> {
+    call_at(folder, &folder.hosts()?, admins, calls).await
+}
+
+async fn call_at<T>(
+    folder: &Folder,
+    hosts: &[Host],
+    admins: &[String],
+    calls: impl AsyncFn(&ClusterClient) -> Result<T, CallError>,
+) -> Result<(String, T), Error> {
     let mut failure = "the folder has no key of an administrator".to_owned();
     // A rotation must also get past expired certificates of the hosts. No call has a secret.
     let trusts_all = folder.register.rotation == Some(Rotation::ClientKeys);
-    for host in folder.hosts()? {
+    for host in hosts {
         for admin in admins {
             let certificate = folder.client_dir(admin).join("client.crt");
             let Ok(tls) = tls(&certificate, trusts_all, "h2") else { continue };
@@ -63,6 +75,28 @@ pub(super) async fn call<T>(
         }
     }
     Err(Error::failed(format!("no member accepts the call ({failure})")))
+}
+
+/// Returns the report of a host; `None` if it runs etcd, or a pintle without that call.
+pub(super) async fn report(folder: &Folder, host: &Host) -> Result<Option<ReportResponse>, Error> {
+    let read = async |client: &ClusterClient| match client.read(&ReportRequest {}).await {
+        Err(CallError::Status { code: Code::Unimplemented, .. }) => Ok(None),
+        reply => reply.map(Some),
+    };
+    Ok(call_at(folder, std::slice::from_ref(host), &folder.admins()?, read).await?.1)
+}
+
+/// Deletes a user, unless it is gone already.
+pub(super) async fn delete_user(folder: &Folder, name: &str) -> Result<(), Error> {
+    let delete = async |client: &ClusterClient| {
+        if client.read(&AuthUserListRequest {}).await?.users.iter().any(|user| user == name) {
+            client.write(&AuthUserDeleteRequest { name: name.to_owned() }).await?;
+        }
+        Ok(())
+    };
+    let mut others = folder.admins()?;
+    others.retain(|other| other != name);
+    call(folder, &others, delete).await.map(drop)
 }
 
 /// Returns the members. This needs no leader.

@@ -26,10 +26,11 @@ peer-transport-security:
 ClientTLSInfo: {CRLFile: /etc/etcd/pki/revoked.crl}
 PeerTLSInfo: {CRLFile: /etc/etcd/pki/revoked.crl}
 
-# Old versions of keys are deleted after this time. For Kubernetes, which does that itself, set 0.
+# Old versions of keys are deleted after this time. For Kubernetes, which does that itself, set "0".
 auto-compaction-retention: 1h
 
-# For backups, name a bucket or a directory on another machine, and remove both # signs.
+# For backups, name a bucket or a directory on another machine. In both lines, remove the # and
+# the space after it.
 # backup-url: file:///mnt/backups/etcd
 # backup-key-file: /etc/etcd/pki/backup.key
 

@@ -104,6 +104,12 @@ impl Register {
         }
     }
 
+    /// Returns the holder of the certificate with this serial number.
+    pub(super) fn holder_of(&self, serial: &[u8]) -> Option<&Holder> {
+        let serial = hex(serial);
+        self.certificates.iter().find(|issued| issued.serial == serial).map(|it| &it.holder)
+    }
+
     /// Returns the client with this name, of the kind that its last certificate has.
     pub(super) fn client(&self, name: &str) -> Holder {
         let unlisted = Holder::new(if name == "root" { Kind::Admin } else { Kind::Client }, name);

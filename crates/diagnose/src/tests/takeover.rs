@@ -38,18 +38,29 @@ fn a_newer_cluster_needs_a_downgrade() {
 }
 
 #[test]
-fn laxer_permissions_matter_only_for_old_releases_with_limited_users() {
-    for (release, is_enabled, role, is_reported) in [
-        ("3.4.23", None, "app", true),
-        ("3.5.29", Some(true), "app", true),
-        ("3.5.30", Some(true), "app", false),
-        ("3.6.10", Some(true), "root", false),
-        ("3.6.10", Some(false), "app", false),
+fn the_limits_with_authentication_follow_the_patch_release_and_the_users() {
+    let (long_password, patroni, watch) = ("error: this version accepts a new", "Patroni", "Watch");
+    for (release, is_enabled, role, words, is_reported) in [
+        ("3.4.27", None, "root", long_password, true),
+        ("3.4.28", None, "root", "error", false),
+        ("3.4.23", Some(false), "app", "error", false),
+        ("3.5.9", Some(true), "root", "error", true),
+        ("3.5.10", Some(true), "app", "error", false),
+        ("3.6.8", Some(true), "root", patroni, true),
+        ("3.6.9", Some(true), "app", patroni, false),
+        ("3.6.13", Some(true), "app", watch, true),
+        ("3.6.13", Some(true), "root", watch, false),
+        ("3.5.35", Some(true), "app", "warning", false),
     ] {
-        let users = Some(vec![("user".to_owned(), vec![role.to_owned()])]);
+        let users = [("root", "root"), ("user", role)];
+        let users = Some(users.map(|(name, role)| (name.to_owned(), vec![role.to_owned()])).into());
         let access = Some(Access { is_enabled, users, roles: Vec::new() });
         let report = check(&Cluster { access, ..cluster(release, &release[..3], "") });
-        assert_eq!(report.contains("permission"), is_reported, "{release}: {report}");
+        let has_words = report.lines().any(|line| match words {
+            "error" | "warning" => line.starts_with(words),
+            _ => line.contains(words),
+        });
+        assert_eq!(has_words, is_reported, "{words} for {release}: {report}");
     }
 }
 
@@ -64,7 +75,7 @@ fn the_status_names_the_etcd_that_can_return_and_what_it_needs() {
         ("3.5", [HOLDS_3_5, "etcd_server_quota_backend_bytes 24000"], "a larger --quota", 1),
         ("3.5", [HOLDS_3_5, gate], "checkpoints", 0),
         ("3.5", ["pintle_disk_stalled 0", ""], "Not all members hold", 1),
-        ("3.5", ["pintle_disk_stalled 0", v2], "to etcd 3.5", 0),
+        ("3.5", ["pintle_disk_stalled 0", v2], "to etcd 3.5. The version cannot rise", 0),
         ("3.7", ["pintle_disk_stalled 0", v2], "not possible", 0),
     ] {
         let cluster = cluster("3.7.1", version, &metrics.join("\n"));

@@ -188,6 +188,17 @@ groups:
         annotations:
           summary: 'no member uploads to {{ $labels.target }}'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
+      # The other alerts about backups are silent once no member has a target.
+      - alert: EtcdBackupsEnded
+        expr: |-
+          max by (namespace, job) (last_over_time(pintle_backup_shipping{job=~".*(etcd|pintle).*"}[7d]))
+          unless max by (namespace, job) (pintle_backup_shipping{job=~".*(etcd|pintle).*"})
+          and max by (namespace, job) (etcd_server_has_leader{job=~".*(etcd|pintle).*"}) == 1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.job }} has made backups, but no member that runs has --backup-url now'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
       - alert: EtcdBackupBehind
         expr: |-
           max by (namespace, job, target) (
@@ -237,4 +248,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.file }} of {{ or $labels.pod $labels.instance }} expires soon, or has expired'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/certificates.md#renew
+      # A member still counts a certificate for ten minutes after its last connection.
+      - alert: EtcdClientCertificateExpires
+        expr: max by (namespace, job) (pintle_tls_client_certificates_expiring{job=~".*(etcd|pintle).*"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the certificate of a client of {{ $labels.job }} expires soon; `pintle diagnose` names it'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/certificates.md#renew

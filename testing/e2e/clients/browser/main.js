@@ -1,6 +1,6 @@
 'use strict';
 
-// Usage: main.js open|auth|etcd|proxy
+// Usage: main.js open|auth|tokens|etcd|proxy
 //
 // Goes through the pages of the console at $CONSOLE_URL with $CHROMIUM, for an empty cluster at
 // $ENDPOINT. $PIDS has the processes of its members, the first of which serves the console.
@@ -90,7 +90,7 @@ async function membersDie(page) {
   const [own, other] = setting('PIDS').split(',').map(Number);
   await overviewShowsTheMembers(page);
   process.kill(other, 'SIGKILL');
-  await see(page, '1 of 3 members does not answer');
+  await see(page, '1 of 3 members is down');
   await see(page, 'Remedy:');
   await inspect(page, 'member-down');
   // A frozen member does not even close its connections.
@@ -192,6 +192,31 @@ async function anExpiredTokenLosesNoInput(page) {
 }
 
 /** @param {Page} page */
+async function allMembersAnswer(page) {
+  await page.locator('.badge', { hasText: 'follower' }).nth(1).waitFor();
+  await see(page, /^The cluster (is healthy|works)/);
+}
+
+/** The tokens last 15 seconds, and only one member is used on another page. @param {Page} page */
+async function tokensExpireAtTheOtherMembers(page) {
+  await overviewShowsTheMembers(page);
+  await click(page, 'Users');
+  for (const end = performance.now() + 16_000; performance.now() < end;) {
+    await page.reload();
+    await see(page, 'alice');
+  }
+  await click(page, 'Overview');
+  await page.locator('.verdict').waitFor();
+  assert.equal(await page.getByText('refusing this login').count(), 0);
+  await allMembersAnswer(page);
+}
+
+/** The test stops a member when this step begins, and starts it at the next. @param {Page} page */
+async function aMemberIsDown(page) {
+  await see(page, '1 of 3 members is down');
+}
+
+/** @param {Page} page */
 async function theTokenOfCtlIsNeeded(page) {
   await see(page, 'Overview');
   assert.ok(!page.url().includes('token'));
@@ -220,6 +245,7 @@ const SCENARIOS = {
     aUserSeesOnlyItsKeys,
     anExpiredTokenLosesNoInput,
   ],
+  tokens: [rootLogsIn, tokensExpireAtTheOtherMembers, aMemberIsDown, allMembersAnswer],
   etcd: [
     theTokenOfCtlIsNeeded,
     overviewShowsTheMembers,

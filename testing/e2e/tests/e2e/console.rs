@@ -15,6 +15,12 @@ const WRITABLE: [&str; 2] = ["--enable-console", "--console-allow-writes"];
 
 /// Runs a scenario of `testing/e2e/clients/browser/main.js`.
 fn browse(scenario: &str, console_url: &str, members: &[&Member], dir: &TempDir) {
+    let mut browser = browser(scenario, console_url, members);
+    let output = pintle_e2e::run(&mut browser, "", dir.path()).unwrap();
+    assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
+}
+
+fn browser(scenario: &str, console_url: &str, members: &[&Member]) -> Command {
     let pids: Vec<_> = members.iter().map(|member| member.pid().unwrap().to_string()).collect();
     let mut node = Command::new(in_path("node"));
     node.arg(pintle_e2e::workspace_root().join("testing/e2e/clients/browser/main.js"))
@@ -23,8 +29,7 @@ fn browse(scenario: &str, console_url: &str, members: &[&Member], dir: &TempDir)
     node.env("PINTLE", Server::pintle().path);
     node.env("CHROMIUM", in_path("chromium")).env("CONSOLE_URL", console_url);
     node.env("ENDPOINT", format!("http://{}", members[0].endpoint())).env("PIDS", pids.join(","));
-    let output = pintle_e2e::run(&mut node, "", dir.path()).unwrap();
-    assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
+    node
 }
 
 fn browse_three_members(scenario: &str) {
@@ -114,6 +119,57 @@ fn all_pages_work_on_three_members() {
 #[ignore = "needs Chromium and Playwright"]
 fn all_pages_work_with_auth() {
     browse_three_members("auth");
+}
+
+#[test]
+#[ignore = "needs Chromium and Playwright"]
+fn the_overview_recovers_when_members_have_forgotten_its_token() {
+    let flags = ["--enable-console", "--bcrypt-cost=4", "--auth-token-ttl=15"];
+    let mut cluster = Cluster::start("console", &[&Server::pintle(); 3], &flags).unwrap();
+    let url = format!("http://{}/console", cluster.member(0).endpoint());
+    let mut browser = browser("tokens", &url, &[0, 1, 2].map(|at| cluster.member(at)));
+    let browser = RunningCommand::start(&mut browser, "", cluster.temp_dir().path()).unwrap();
+    let wait_for = |step| {
+        let found = pintle_e2e::wait_until(2 * TIMEOUT, || browser.stdout().find(step));
+        assert!(found.is_some(), "{}\n{}", browser.stdout(), browser.stderr());
+    };
+    wait_for("aMemberIsDown");
+    cluster.stop(1).unwrap();
+    wait_for("allMembersAnswer");
+    cluster.restart(1).unwrap();
+    let output = browser.wait(2 * TIMEOUT).unwrap();
+    assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
+}
+
+#[test]
+fn ctl_keeps_a_session_that_one_of_its_endpoints_has_forgotten() {
+    let flags = ["--bcrypt-cost=4"];
+    let mut cluster = Cluster::start("console", &[&Server::pintle(); 3], &flags).unwrap();
+    let endpoints = [0, 1, 2].map(|at| cluster.member(at).endpoint()).join(",");
+    let (dir, flags) =
+        (TempDir::new("console"), ["--endpoints", &endpoints, "--command-timeout=1m"]);
+    run_ctl(&dir, &flags, &["user add root:secret", "auth enable"]);
+    let (_ctl, url) = start_ctl(&dir, &flags);
+    let user = json!({ "user": { "name": "root", "password": "secret" } });
+    let login = pintle_e2e::wait_until(TIMEOUT, || {
+        let (status, login) = call(&dir, &url, "login", &user, &[]);
+        (status == 200).then(|| json!({ "login": serde_json::from_str::<Value>(&login).unwrap() }))
+    });
+    let login = login.unwrap();
+    cluster.stop(1).unwrap();
+    cluster.restart(1).unwrap();
+    let all_answer = pintle_e2e::wait_until(TIMEOUT, || {
+        let (status, members) = call(&dir, &url, "members", &login, &[]);
+        assert_ne!(status, 401, "{members}");
+        (status == 200 && !members.contains("absence")).then_some(())
+    });
+    assert!(all_answer.is_some());
+    // A token that no member knows is not renewed, although the password would still be right.
+    let root = [&flags[..], &["--user=root:secret"]].concat();
+    run_ctl(&dir, &root, &["auth disable"]);
+    run_ctl(&dir, &flags, &["auth enable"]);
+    let has_ended = || (call(&dir, &url, "members", &login, &[]).0 == 401).then_some(());
+    assert!(pintle_e2e::wait_until(TIMEOUT, has_ended).is_some());
 }
 
 #[test]

@@ -23,7 +23,7 @@ trap 'kill $(jobs -p) || true; wait' EXIT
 "#;
 
 /// Runs a script that must succeed, with an address on loopback that no other test has.
-fn check(script: &str) {
+pub(crate) fn check(script: &str) {
     let dir = TempDir::new("first-day");
     std::fs::create_dir(dir.join("tmp")).unwrap();
     std::os::unix::fs::symlink(Server::pintle().path, dir.join("pintle")).unwrap();
@@ -46,7 +46,7 @@ fn dev_stops_and_starts_members_and_leaves_nothing_behind() {
         refuses 'address already in use' pintle dev --address $HOST:2381 --data-dir half
         echo stop m1 >&3; await grep 'm1 is stopped' dev.out
         await pintle put color red
-        await has 'no answer' pintle status
+        await has '  down' pintle status
         echo stop m2 >&3
         await refuses 'has no leader' pintle get color --command-timeout 1s
         [[ $out != *TLS* ]]

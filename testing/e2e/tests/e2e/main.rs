@@ -37,6 +37,7 @@ mod log;
 mod malformed;
 mod metrics;
 mod mirror;
+mod missed_steps;
 mod monitoring;
 mod not_utf8;
 mod options;

@@ -2,6 +2,7 @@
 
 mod checks;
 mod late_status;
+mod laxer_permissions;
 mod refused_requests;
 pub(crate) mod rehearsal;
 mod way_back;

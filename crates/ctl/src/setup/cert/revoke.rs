@@ -1,7 +1,8 @@
 //! `cert revoke`: withdraws all certificates of a host, a person or an application.
 //!
 //! The guarantee: after the printed steps, none of them opens the client port or the peer port. One
-//! administrator always remains, and the command can be repeated.
+//! administrator always remains, and the command can be repeated. An administrator other than
+//! `root` also loses its user, and with it its rights at a host that misses the list.
 
 use std::path::Path;
 
@@ -69,7 +70,18 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     if holder.kind == Kind::Host {
         own_contexts::follow_hosts(context, &folder, &hosts)?;
     }
-    let steps = describe_steps(&folder, &holder, &own_contexts::pintle(context, &folder)?)?;
+    let pintle = own_contexts::pintle(context, &folder)?;
+    let mut steps = describe_steps(&folder, &holder, &pintle)?;
+    if holder.kind == Kind::Admin && holder.name != "root" {
+        let name = &holder.name;
+        match cluster::delete_user(&folder, name).await {
+            Ok(()) => state += &format!("\nThe user {name} is deleted, and has lost its rights."),
+            Err(error) => steps.insert(0, format!(
+                "Delete the user, which has failed because {}:\n     {pintle} user delete {name}",
+                error.text
+            )),
+        }
+    }
     context.write_line(state)?;
     steps
         .iter()
@@ -251,7 +263,7 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
              change its password with `{pintle} user passwd {name}`."
         )),
     }
-    if holder.kind != Kind::Host && name != "root" {
+    if matches!(holder.kind, Kind::Client | Kind::Gateway) && name != "root" {
         all.push(format!(
             "The user {name} keeps its roles. To end them, run `{pintle} user delete {name}`."
         ));

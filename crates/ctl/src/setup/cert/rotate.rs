@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use pintle_cli::{FlagKind, flag};
 use pintle_net::{CertificateInfo, Offer};
 
-use super::open;
+use super::{old_clients, open};
 use crate::commands::Command;
 use crate::setup::authority::{Authority, add_to_bundle, addresses, read_certificate};
 use crate::setup::files::{create_whole, read, write};
@@ -32,12 +32,15 @@ pub(super) const COMMAND: Command = Command {
     long: "Replaces both authorities and all keys while the cluster serves.\n\
            Take the step that it prints, and run it again. It must reach the ports 2379 and 2380 \
            of all hosts.\nIf a step is not done, it prints that step again, and exits with 1.",
-    flags: &[flag(
-        "clients-ready",
-        FlagKind::Bool,
-        "",
-        "confirm that all clients use the files of step 2",
-    )],
+    flags: &[
+        flag(
+            "clients-ready",
+            FlagKind::Bool,
+            "",
+            "confirm that all clients use the files of step 2",
+        ),
+        flag("force", FlagKind::Bool, "", "go on although clients with old files are connected"),
+    ],
     run: Some(|context| Box::pin(run(context))),
     is_newer: true,
     ..Command::EMPTY
@@ -169,7 +172,7 @@ async fn examine_ports(folder: &Folder) -> Result<Vec<Port>, Error> {
 
 /// Returns the first of the printed steps that is not done, with the reasons.
 async fn find_unfinished(
-    context: &Context,
+    context: &mut Context,
     folder: &Folder,
     ports: &[Port],
 ) -> Result<Option<(Option<Rotation>, Vec<String>)>, Error> {
@@ -193,7 +196,11 @@ async fn find_unfinished(
         Some(Rotation::ClientKeys) => {
             check_members(context, folder).await?;
             let text = "only you can tell whether the clients are ready, with --clients-ready";
-            Vec::from_iter((!context.flags().bool("clients-ready")).then(|| text.to_owned()))
+            match (context.flags().bool("clients-ready"), context.flags().bool("force")) {
+                (false, _) => vec![text.to_owned()],
+                (true, false) => old_clients::find(context, folder).await?,
+                (true, true) => Vec::new(),
+            }
         }
         Some(Rotation::HostKeys) => {
             find(|port| port.offer.certificate != port.certificate, "shows an earlier certificate")

@@ -53,7 +53,7 @@ until curl -sw '%{certs}' --cacert prod/authority/ca.crt --cert prod/clients/app
 /// `status` and `snapshot save` with one member down, with two, and with all.
 const OUTAGES: &str = r#"
 says() { until grep -F "$1" <<<"$(pintle status --command-timeout 1s 2>&1)"; do sleep 1; done; }
-systemctl stop pintle; says 'no answer'
+systemctl stop pintle; says '  down'
 pintle snapshot save saved.db
 ssh root@10.0.0.2 systemctl stop pintle; says 'needs 2 of the 3'
 if pintle snapshot save outdated.db --command-timeout 1s; then exit 1; fi
@@ -87,4 +87,54 @@ fn twelve_commands_lead_to_a_secure_cluster_that_renews_and_reports_outages() {
     // `operator.rs` runs it.
     guide.block("backups");
     guide.assert_complete();
+}
+
+/// A certificate of the application that expires soon, which its watch keeps in use.
+const EXPIRING_CLIENT: &str = r#"
+key=prod/clients/app/client.key
+openssl req -new -key $key -subj /CN=app | openssl x509 -req -days 9 -out expiring.crt \
+    -CA prod/authority/ca.crt -CAkey prod/authority/ca.key -set_serial 1
+pintle --cert expiring.crt --key $key get /app/a
+pintle diagnose >report; grep '^warning.*"app" at .* expires in [89] days' report
+curl -s http://10.0.0.1:2381/metrics >metrics
+grep ^pintle_tls_client_certificates_expiring metrics
+"#;
+
+#[test]
+#[ignore = "needs the programs of the guide"]
+fn a_step_that_is_left_out_fails_a_later_one_or_is_named_by_diagnose() {
+    let guide = Guide::read("secure-cluster.md");
+    let steps = ["start", "auth", "join", "application"].map(|name| guide.block(name)).concat();
+    let line_with = |words| steps.lines().find(|line| line.contains(words)).unwrap();
+    for (left_out, words) in [
+        (guide.block("start"), "a step has failed"),
+        (line_with("hosts/c"), "a step has failed"),
+        (guide.block("auth"), "a step has failed"),
+        (line_with("user add"), "a step has failed"),
+        (line_with("auth enable"), "authentication is off"),
+        (guide.block("join"), "could form an empty cluster"),
+        ("nothing", "all is well"),
+    ] {
+        let network = Network::new("guide-missed", 3);
+        let admin = &network.hosts[0];
+        admin.run(guide.block("init"));
+        let mut script = steps.replace(left_out, "");
+        if left_out.contains("tar -C") {
+            // No member can form the cluster, so there is nothing to wait for.
+            script = script.replace("60s", "1s");
+        } else {
+            admin.run("pintle context set prod --command-timeout 20s");
+        }
+        admin.write("/steps", &script);
+        // These are true on a busy machine.
+        let output = admin.run(
+            "bash -e steps >&2 || { echo a step has failed; exit; }
+            pintle diagnose | grep -E '^(warning|error)' | grep -vE 'takes|slow disk|round trips' ||
+                echo all is well",
+        );
+        assert!(output.contains(words), "without {left_out}: {output}");
+        if left_out == "nothing" {
+            admin.run(EXPIRING_CLIENT);
+        }
+    }
 }

@@ -314,3 +314,33 @@ tests:
       - <<: *firing
         exp_samples:
           - { labels: '{alertname="EtcdClusterCameBackEmpty"}', value: 1 }
+  - name: the last member with backups was replaced by one without
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd",instance="m2"}', values: '1x60' }
+      - { series: 'etcd_server_has_leader{job="etcd",instance="m2"}', values: '1x60' }
+      - { series: 'pintle_backup_shipping{job="etcd",instance="m1",target="s3://b"}', values: '0x9 stale' }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="EtcdBackupsEnded"}', value: 1 }
+  - name: the backups have moved to another bucket, and a client has just got a new certificate
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
+      - { series: 'etcd_server_has_leader{job="etcd",instance="m1"}', values: '1x60' }
+      - { series: 'pintle_backup_shipping{job="etcd",instance="m1",target="s3://a"}', values: '1x9 stale' }
+      - { series: 'pintle_backup_shipping{job="etcd",instance="m1",target="s3://b"}', values: '_x10 1x50' }
+      - { series: 'pintle_tls_client_certificates_expiring{job="etcd",instance="m1"}', values: '0x19 1x40' }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples: []
+  - name: the certificate of a client expires
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
+      - { series: 'pintle_tls_client_certificates_expiring{job="etcd",instance="m1"}', values: '1x60' }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="EtcdClientCertificateExpires"}', value: 1 }

@@ -15,8 +15,16 @@ fn assert_healthy(cluster: &Cluster, flags: &[&str], expected: &[&str]) -> Strin
     let mut all = String::new();
     for command in [&["takeover", "check"][..], &["diagnose"], &["status"]] {
         let output = pintle(cluster, &[command, flags].concat());
-        assert!(output.code == 0 && !output.stdout.contains("no answer"), "{output:?}");
-        for warning in output.stdout.lines().filter(|line| line.starts_with("warning")) {
+        // `status` breaks its finding into lines.
+        let last = output.stdout.rsplit("\n\n").next().unwrap().replace('\n', " ");
+        let text = if command == ["status"] { &last } else { &output.stdout };
+        let has_errors = text.lines().any(|line| line.starts_with("error"));
+        assert!(
+            output.code == i32::from(has_errors) && !output.stdout.contains("  down"),
+            "{output:?}"
+        );
+        let is_problem = |line: &&str| line.starts_with("warning") || line.starts_with("error");
+        for warning in text.lines().filter(is_problem) {
             assert!(expected.iter().chain(&slow).any(|words| warning.contains(words)), "{warning}");
         }
         all += &output.stdout;
@@ -32,7 +40,7 @@ fn an_upgraded_cluster_with_a_learner_and_passwords_gets_no_false_finding() {
     cluster.add_member(&Server::etcd_3(4), true).unwrap();
     enable_auth(&mut cluster);
     let report = assert_healthy(&cluster, &[ROOT], &["m1 is a learner", "m0 (3.4."]);
-    assert!(report.contains("without the permission for its lease"), "{report}");
+    assert!(report.contains("error: this version accepts a new password"), "{report}");
     for minor in 5..=6 {
         cluster.restart_all_as(&[0, 1], &Server::etcd_3(minor)).unwrap();
         wait_for_version(&cluster, minor);
@@ -54,7 +62,9 @@ fn no_check_stops_a_member_of_3_4_beside_one_of_3_5() {
         for command in ["grant reader /a/", "takeover check", "diagnose", "status"] {
             let arguments = Vec::from_iter(command.split(' ').chain([ROOT]));
             let words = if command == "status" { answer } else { "" };
-            assert_output(&pintle(&cluster, &arguments), 0, words);
+            // This release of 3.4 must not run beside pintle with authentication.
+            let code = i32::from(has_auth && command == "takeover check");
+            assert_output(&pintle(&cluster, &arguments), code, words);
         }
         // The grant has outdated the token.
         cluster.token = has_auth.then(|| log_in(&cluster, "root"));
