@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use pintle_net::CertificateInfo;
+use pintle_net::{CertificateInfo, needs_renewal};
 use pintle_proto::pintlepb::ClientCertificate;
 use tokio::time::Instant;
 
@@ -18,7 +18,6 @@ const MAX_NAME_CHARS: usize = 64;
 const MAX_SERIAL_BYTES: usize = 20;
 /// The time for which a row outlasts its last connection, since some clients connect for each call.
 const RETENTION: Duration = Duration::from_mins(10);
-const DAY: i64 = 24 * 3600;
 
 /// The table of certificates. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -101,13 +100,10 @@ impl ClientCertificates {
         (rows.collect(), *unlisted_connections)
     }
 
-    /// Counts the certificates with less than 30 days and less than a fifth of their lifetime left.
-    /// Those that last under a week are renewed by a program, and connections outlive them.
+    /// Counts the certificates that need a renewal.
     pub(crate) fn count_expiring(&self, unix_seconds: i64) -> usize {
-        let is_expiring = |it: &&ClientCertificate| {
-            let lifetime = it.not_after - it.not_before;
-            lifetime >= 7 * DAY && it.not_after - unix_seconds < (lifetime / 5).min(30 * DAY)
-        };
+        let is_expiring =
+            |it: &&ClientCertificate| needs_renewal(it.not_before, it.not_after, unix_seconds);
         self.list().0.iter().filter(is_expiring).count()
     }
 }
@@ -128,6 +124,8 @@ impl Drop for CertificateUse {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const DAY: i64 = 24 * 3600;
 
     fn certificate(number: usize, days: i64) -> CertificateInfo {
         let common_name = format!("{number}{}", "x".repeat(1000));

@@ -16,11 +16,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::connection_info::{ConnectionInfo, ListenerKind};
+use crate::connection_info::ConnectionInfo;
 use crate::grpc::{self, ConnectionStart};
 use crate::host::Host;
 use crate::http_body::{BodyAborted, Request, Upgraded};
 use crate::open_calls::ConnectionHold;
+use crate::start_gate::{Admission, METRICS_REQUEST};
 
 /// Time limit for the first bytes of a connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -28,35 +29,26 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
 /// connection that has sent one large request would otherwise keep 400 kB.
 const MAX_HTTP1_READ_BYTES: usize = (32 << 10) - 1;
 
-/// The beginning of the only request that a member answers for clients while it starts.
-const METRICS_REQUEST: &[u8] = b"GET /metrics ";
-/// The most that is read of a connection that waits for the start.
-const MAX_WAITING_BYTES: usize = 16 << 10;
-
 /// Serves a connection until the client closes it, or until `stop` is set and its calls have ended.
 pub(crate) async fn serve<IO, H: Host>(
     host: Arc<H>,
     mut io: IO,
     info: ConnectionInfo,
+    admission: Admission,
     mut stop: watch::Receiver<bool>,
 ) where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let is_held = host.holds_clients().filter(|_| info.listener_kind != ListenerKind::Metrics);
-    let beginning = async {
-        let mut first_bytes = timeout(HEADER_TIMEOUT, read_first_bytes(&mut io)).await??;
-        let has_started = match is_held {
-            Some(is_held) => wait_for_start(&mut io, &mut first_bytes, is_held).await?,
-            None => true,
-        };
-        Ok::<_, io::Error>((first_bytes, has_started))
-    };
     let read = tokio::select! {
         biased;
-        read = beginning => read,
+        read = timeout(HEADER_TIMEOUT, read_first_bytes(&mut io)) => read,
         _ = stop.wait_for(|stop| *stop) => return,
     };
-    let Ok((mut first_bytes, has_started)) = read else { return };
+    let Ok(Ok(mut first_bytes)) = read else { return };
+    let has_started = admission == Admission::Full;
+    if !has_started && !first_bytes.starts_with(METRICS_REQUEST) {
+        return;
+    }
     if first_bytes.starts_with(pintle_http2::PREFACE) {
         // Boxed, because it is larger than the rest: many HTTP/1 clients only wait for an event.
         Box::pin(async move {
@@ -76,28 +68,6 @@ pub(crate) async fn serve<IO, H: Host>(
         // Connection errors are caused by clients and would fill the log.
         let _ = serve_http1(host, io, info, has_started, stop).await;
     }
-}
-
-/// Lets a client wait while the member starts, as in etcd. Only a request for the metrics goes on
-/// at once, so that `diagnose` can tell a member without a quorum from one that hangs. Returns
-/// whether the start has ended, and fails if the client gives up.
-async fn wait_for_start(
-    io: &mut (impl AsyncRead + Unpin),
-    received: &mut BytesMut,
-    mut is_held: watch::Receiver<bool>,
-) -> io::Result<bool> {
-    while *is_held.borrow_and_update() {
-        if received.starts_with(METRICS_REQUEST) {
-            return Ok(false);
-        }
-        tokio::select! {
-            read = io.read_buf(received), if received.len() < MAX_WAITING_BYTES => if read? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            },
-            changed = is_held.changed() => changed.map_err(io::Error::other)?,
-        }
-    }
-    Ok(true)
 }
 
 /// Reads until the bytes are the HTTP/2 preface or differ from it.

@@ -51,6 +51,7 @@ mod reply;
 mod rpc;
 mod server;
 mod service;
+mod start_gate;
 mod status;
 mod stream_reply;
 mod trace;

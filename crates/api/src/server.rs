@@ -20,6 +20,7 @@ use crate::host::Host;
 use crate::http_connection;
 use crate::memory_pressure::MemoryPressure;
 use crate::service::Services;
+use crate::start_gate::{self, Admission};
 
 /// Upper limit of connections that a worker has not started to serve; more are closed at once.
 const INBOX_CONNECTIONS: usize = 4096;
@@ -224,7 +225,7 @@ fn start_task<H: Host>(
             let (counts, mut next_worker) = (Arc::default(), 0);
             let pressure = host.memory_limit_bytes().map(MemoryPressure::new);
             let mut memory = ConnectionMemory::new(pressure, Arc::clone(&counts));
-            let serve = move |connection| {
+            let pass_on = move |connection| {
                 let counted = CountedConnection::new(&counts);
                 let task = Task::Serve { connection, counted, config: config.clone() };
                 // If the worker's inbox is full, the connection is closed.
@@ -232,48 +233,64 @@ fn start_task<H: Host>(
                 next_worker = (next_worker + 1) % workers.len();
             };
             let has_room = move || memory.has_room();
-            running.spawn(pintle_net::accept_loop(listener, stopped, has_room, serve, |_| {}));
+            running.spawn(pintle_net::accept_loop(listener, stopped, has_room, pass_on, |_| {}));
         }
         Task::Serve { connection, counted, config } => {
             let Connection { stream, peer } = connection;
             let Ok(stream) = stream.onto_current_runtime() else { return };
-            let local = stream.local_address();
-            stream.limit_unsent_bytes(UNSENT_BYTES);
             let turns = peer.filter(|_| host.has_fair_scheduling());
             let turns = turns.map(|peer| addresses.turns_of(peer.ip()));
-            let (host, mut stop) = (Arc::clone(host), stop.clone());
-            let serving = Box::pin(async move {
-                // Boxed, so that its memory is free after the handshake.
-                let handshake = Box::pin(config.security.secure(stream, peer));
-                let secured = tokio::select! {
-                    biased;
-                    _ = stop.wait_for(|stop| *stop) => None,
-                    secured = handshake => secured,
-                };
-                if let Some(AcceptedStream { stream, is_tls, certificate }) = secured {
-                    let address = peer.map(|peer| peer.ip().to_canonical());
-                    let listed = host.client_certificates().zip(certificate.as_deref());
-                    let _listed = listed.map(|(table, it)| table.add(it, address));
-                    let common_name = certificate.map(|it| Arc::from(it.common_name));
-                    // A WebSocket outlives `info`.
-                    let counted = Arc::new(counted);
-                    let info = ConnectionInfo {
-                        peer,
-                        local,
-                        is_tls,
-                        common_name,
-                        listener_kind: config.kind,
-                        account: host.open_account(),
-                        counted: Some(Arc::clone(&counted)),
-                    };
-                    http_connection::serve(host, stream, info, stop).await;
-                }
-            });
+            let (host, connection) = (Arc::clone(host), Connection { stream, peer });
+            let serving = Box::pin(serve(host, connection, counted, config, stop.clone()));
             match turns {
                 Some(turns) => running.spawn(turns.run(serving)),
                 None => running.spawn(serving),
             };
         }
+    }
+}
+
+async fn serve<H: Host>(
+    host: Arc<H>,
+    Connection { stream, peer }: Connection,
+    counted: CountedConnection,
+    config: ListenerConfig,
+    mut stop: watch::Receiver<bool>,
+) {
+    let local = stream.local_address();
+    stream.limit_unsent_bytes(UNSENT_BYTES);
+    // Boxed, so that its memory is free after the handshake.
+    let handshake = Box::pin(async {
+        let admission = match host.holds_clients() {
+            Some(is_held) if config.kind != ListenerKind::Metrics => {
+                start_gate::wait(&stream, is_held).await?
+            }
+            _ => Admission::Full,
+        };
+        Some((config.security.secure(stream, peer).await?, admission))
+    });
+    let secured = tokio::select! {
+        biased;
+        _ = stop.wait_for(|stop| *stop) => None,
+        secured = handshake => secured,
+    };
+    if let Some((AcceptedStream { stream, is_tls, certificate }, admission)) = secured {
+        let address = peer.map(|peer| peer.ip().to_canonical());
+        let listed = host.client_certificates().zip(certificate.as_deref());
+        let _listed = listed.map(|(table, it)| table.add(it, address));
+        let common_name = certificate.map(|it| Arc::from(it.common_name));
+        // A WebSocket outlives `info`.
+        let counted = Arc::new(counted);
+        let info = ConnectionInfo {
+            peer,
+            local,
+            is_tls,
+            common_name,
+            listener_kind: config.kind,
+            account: host.open_account(),
+            counted: Some(Arc::clone(&counted)),
+        };
+        http_connection::serve(host, stream, info, admission, stop).await;
     }
 }
 

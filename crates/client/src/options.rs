@@ -72,6 +72,11 @@ impl DialOptions {
         self.with_first_endpoint(all.first())
     }
 
+    /// Returns the options with which a member that still starts sends its metrics.
+    pub fn for_probes(&self) -> DialOptions {
+        DialOptions { client: self.client.as_ref().map(|tls| tls.for_probes()), ..self.clone() }
+    }
+
     pub(crate) fn dialer(&self) -> Dialer {
         let Self { client: tls, proxies, remote_address, .. } = self.clone();
         Dialer { tls, local_address: None, proxies, remote_address }

@@ -23,7 +23,7 @@ pub(crate) async fn run(
     let open = || cluster.session(visitor.clone(), parse::<Envelope>(body)?.login);
     let session = open()?;
     let result = Box::pin(dispatch(&session, name, body)).await;
-    // A call for which a member has refused the token has changed nothing.
+    // Each call can be repeated: its writes are conditional, or have the same result.
     match session.renew_token(&result).await {
         true => Box::pin(dispatch(&open()?, name, body)).await,
         false => result,

@@ -4,8 +4,8 @@
 //! here. The guarantee: after a logout, nothing that the browser has had gives any right.
 //!
 //! A member forgets a simple token at a restart, or if it has not seen it for five minutes. Only a
-//! new login gives all members the same token again, so a session needs its password. Neither the
-//! browser nor this process alone can tell what that is.
+//! new login gives all members the same token again, so a session needs its password. Between
+//! calls, this process has it only under a mask that the browser keeps.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub(crate) struct Ticket {
 fn random_bytes(count: usize) -> Result<Vec<u8>, Error> {
     let mut bytes = vec![0; count];
     getrandom::fill(&mut bytes)
-        .map_err(|error| Error::new(Kind::Refused, format!("no session id: {error}")))?;
+        .map_err(|error| Error::new(Kind::Refused, format!("no random bytes: {error}")))?;
     Ok(bytes)
 }
 
@@ -72,10 +72,13 @@ impl Logins {
         {
             self.remove(&oldest);
         }
+        // No member forgets a JWT, and a renewal would prolong its life.
+        let is_simple_token = token.matches('.').count() == 1;
+        let password = if is_simple_token { user.password.as_bytes() } else { &[] };
         let entry = Entry {
             user_name: user.name,
             token,
-            masked_password: apply_mask(user.password.as_bytes(), &mask),
+            masked_password: apply_mask(password, &mask),
             last_use: Instant::now(),
             renewed_at: None,
         };
@@ -144,5 +147,7 @@ mod tests {
         logins.remove(&id);
         logins.end_renewal(&id, "a.2".into());
         assert_eq!(logins.token(&id), None);
+        let Ticket { id, mask } = add(&mut logins, "ann", "header.claims.signature");
+        assert!(logins.begin_renewal(&id, &mask).is_none(), "a JWT ends at its time");
     }
 }

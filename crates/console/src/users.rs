@@ -71,7 +71,10 @@ async fn permissions_of(session: &Session<'_>, role: String) -> Result<Vec<Permi
     if role == "root" {
         return Ok(Vec::new());
     }
-    Ok(session.client.read(&AuthRoleGetRequest { role }).await?.perm)
+    let mut permissions = session.client.read(&AuthRoleGetRequest { role }).await?.perm;
+    // Old releases of etcd have stored such permissions, which permit nothing.
+    permissions.retain(|permission| !permission.key.is_empty());
+    Ok(permissions)
 }
 
 pub(crate) fn describe(permission: &Permission) -> Value {

@@ -11,11 +11,17 @@ const MAX_COLORED_CHARACTERS = 50_000;
 const LONG_LINE = /^(.{500,})$/m;
 
 /**
- * Parses YAML. A `]` or `}` that begins a line gets one more space first: js-yaml refuses a bracket
- * that lines up with its key, although the parsers of Go and Python accept it.
+ * Parses YAML. js-yaml refuses a `]` or `}` that lines up with its key, although the parsers of Go
+ * and Python accept it. So a second attempt has one more space before such brackets.
  * @param {string} text
  */
-const parseYaml = (text) => loadAll(text.replace(/^ *[\]}]/gm, ' $&'));
+function parseYaml(text) {
+  try {
+    return loadAll(text);
+  } catch {
+    return loadAll(text.replace(/^ *[\]}]/gm, ' $&'));
+  }
+}
 
 /**
  * Returns the mistake in a document, or null. Nearly any text is a scalar of YAML, so only mappings

@@ -37,12 +37,13 @@ function toggleTheme() {
 }
 
 /**
- * Lets a double click count as one click. Its second click would land on whatever the first has
- * brought up, such as Close in the dialog that offers Undo. Selecting a word needs no click event.
+ * Keeps the second click of a double click from the buttons of a dialog. It would land on whatever
+ * the first has brought up, such as Close in the dialog that offers Undo.
  * @param {MouseEvent} event
  */
 function ignoreRepeatedClick(event) {
-  if (event.detail < 2) return;
+  if (event.detail < 2 || !(event.target instanceof Element)) return;
+  if (!event.target.closest('dialog button')) return;
   event.preventDefault();
   event.stopPropagation();
 }

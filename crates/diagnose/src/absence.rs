@@ -124,6 +124,7 @@ pub async fn read_status(
 /// Looks for the cause of a late status, and keeps `found` at the best one that it knows.
 async fn find_cause(endpoint: &str, tls: &DialOptions, found: &mut Option<Absence>) {
     sleep(USUAL_REPLY_TIME).await;
+    let tls = &tls.for_probes();
     if accepts_connections(endpoint).await {
         *found = Some(silence(true));
     }

@@ -15,7 +15,29 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         let text = format!("{} {absence}", cluster.title(state));
         Some(Finding::error(text, remedy(cluster, state, absence)))
     });
-    quorum(cluster).into_iter().chain(absent).collect()
+    lost_data(cluster).or_else(|| quorum(cluster)).into_iter().chain(absent).collect()
+}
+
+/// Finds that too few voters have data for a quorum. Without a member list, which takes a member
+/// that has served, the endpoints stand for the voters.
+fn lost_data(cluster: &Cluster) -> Option<Finding> {
+    let voters = cluster.members().iter().filter(|member| !member.is_learner);
+    let mut absences = Vec::from_iter(voters.map(|member| cluster.absence_of(member)));
+    let (mut noun, mut condition) = ("voting members", "");
+    if cluster.members().is_empty() {
+        absences = cluster.endpoints.iter().map(|state| state.absence.as_ref()).collect();
+        (noun, condition) = ("endpoints", "if the endpoints are all voting members, ");
+    }
+    let lacks_data = |absence: &&Option<&Absence>| {
+        matches!(absence, Some(Absence::WaitsWithoutData(_) | Absence::InOtherCluster(_)))
+    };
+    let (count, without_data) = (absences.len(), absences.iter().filter(lacks_data).count());
+    let text = format!(
+        "{condition}the cluster is not available, and waiting will not help: {without_data} of \
+         {count} {noun} are without its data"
+    );
+    let is_lost = count > 1 && 2 * without_data >= count && cluster.working_endpoint().is_none();
+    is_lost.then(|| Finding::error(text, remedies::RECOVER))
 }
 
 /// Finds an endpoint of another cluster that is not the URL of a member of this one.
@@ -35,10 +57,6 @@ fn quorum(cluster: &Cluster) -> Option<Finding> {
     let (count, needed) = (voters.len(), voters.len() / 2 + 1);
     let answering = count_where(&|it| cluster.status_of(it).is_some());
     let may_run = answering + count_where(&|it| may_run_unseen(cluster, it));
-    let without_data = count_where(&|it| {
-        let absence = cluster.absence_of(it);
-        matches!(absence, Some(Absence::WaitsWithoutData(_) | Absence::InOtherCluster(_)))
-    });
     let of_all = format!("{answering} of {count} voting members answer");
     let is_current_learner = |(state, status): (&EndpointState, &StatusResponse)| {
         status.leader != 0 && state.metrics.data_age().is_some_and(|age| age < MAX_DATA_AGE)
@@ -48,12 +66,6 @@ fn quorum(cluster: &Cluster) -> Option<Finding> {
     } else if answering == 0 && cluster.answering().any(is_current_learner) {
         let text = "a learner reaches the leader, but no voting member answers from here";
         Some(Finding::warning(text, "run this where the voters' client URLs are open"))
-    } else if cluster.working_endpoint().is_none() && count - without_data < needed {
-        let text = format!(
-            "the cluster is not available, and waiting will not help: {without_data} of {count} \
-             voting members are without its data"
-        );
-        Some(Finding::error(text, remedies::RECOVER))
     } else if cluster.working_endpoint().is_none() {
         let reason = cluster.endpoints.iter().find_map(|state| state.read.as_ref()?.as_ref().err());
         let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
@@ -90,9 +102,6 @@ fn may_run_unseen(cluster: &Cluster, member: &Member) -> bool {
 
 fn remedy(cluster: &Cluster, state: &EndpointState, absence: &Absence) -> String {
     let has_quorum = cluster.working_endpoint().is_some();
-    let waits = |state: &EndpointState| {
-        matches!(state.absence, Some(Absence::WaitsForQuorum | Absence::WaitsWithoutData(_)))
-    };
     let remedy = match (absence, state.member_id) {
         (Absence::Down { accepts_connections: true, .. }, Some(id)) => {
             return or_remove(cluster, remedies::HANGS, "If its data is lost", id);
@@ -103,9 +112,16 @@ fn remedy(cluster: &Cluster, state: &EndpointState, absence: &Absence) -> String
         (Absence::Down { accepts_connections: true, .. }, None) => {
             return format!("check --endpoints and the TLS flags. Otherwise {}", remedies::HANGS);
         }
-        // The other endpoints are right, although no member has sent its list.
-        (Absence::Down { .. }, None) if cluster.endpoints.iter().any(waits) => remedies::START,
-        (Absence::Down { .. }, None) => "check --endpoints and the TLS flags",
+        (Absence::Down { .. }, None) => {
+            return format!("check --endpoints and the TLS flags. Otherwise {}", remedies::START);
+        }
+        (Absence::WaitsForQuorum, None) if has_quorum => {
+            "keep its files. It is not in the member list of the cluster that answers, which may be \
+             a new one without your data"
+        }
+        (Absence::WaitsForQuorum, _) if lost_data(cluster).is_some() => {
+            "keep its files, which may be the last copy of the data"
+        }
         (Absence::WaitsForQuorum, _) if has_quorum => {
             "the others have a quorum, so check whether it reaches them at their peer URLs"
         }
@@ -117,8 +133,8 @@ fn remedy(cluster: &Cluster, state: &EndpointState, absence: &Absence) -> String
             "remove the obstacle that it names, and it joins by itself"
         }
         (Absence::WaitsWithoutData(_), _) => {
-            "it joins by itself once the cluster has a quorum. If its volume is only missing, \
-             mount that and restart it"
+            "if its volume is only missing, mount that and restart it. Otherwise it can join only \
+             if more than half of the voting members run with their data"
         }
         (Absence::InOtherCluster(_), _) => {
             "keep clients away from it, since they would see other keys. Find out which cluster \

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use pintle_net::{CertificateInfo, OutdatedReason, Url};
+use pintle_net::{CertificateInfo, OutdatedReason, Url, needs_renewal};
 use pintle_print::finding::Finding;
 use pintle_proto::pintlepb::{ClientCertificate, ReportResponse};
 
@@ -43,42 +43,59 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     findings
 }
 
-/// Returns the certificates that are still in use, each once: those of open connections, and those
-/// of ended ones unless the same name has also come with a newer certificate.
+/// Returns the certificates of clients that the members have seen, each once. A certificate has
+/// connections if it has any at some member.
 pub fn certificates_in_use<'a>(
     reports: impl Iterator<Item = &'a ReportResponse>,
 ) -> Vec<&'a ClientCertificate> {
     let mut all = Vec::from_iter(reports.flat_map(|report| &report.certificates));
-    all.sort_by_key(|it| (&it.name, Reverse(it.not_before), &it.serial, Reverse(it.connections)));
+    all.sort_by_key(|it| (&it.name, &it.issuer, &it.serial, Reverse(it.connections)));
     all.dedup_by_key(|it| (&it.name, &it.issuer, &it.serial));
-    let by_name = all.chunk_by(|one, other| one.name == other.name);
-    let in_use = by_name.flat_map(|same| {
-        same.iter().filter(|it| it.connections > 0 || it.not_before == same[0].not_before)
-    });
-    in_use.copied().collect()
+    all
 }
 
-/// Finds the certificates of clients that expire soon. One finding names the first of them.
-fn expiring_clients(cluster: &Cluster) -> Option<Finding> {
+/// Finds the certificates of clients that expire soon. Those for which the alert does not fire
+/// are young or short-lived, so they get no warning.
+fn expiring_clients(cluster: &Cluster) -> Vec<Finding> {
     let mut expiring = certificates_in_use(cluster.endpoints.iter().flat_map(|it| &it.report));
     let own_serial = cluster.client_certificate.as_ref().map(|own| own.serial.as_slice());
     expiring.retain(|it| days_until(it.not_after, cluster.now) < MIN_DAYS);
     expiring.retain(|it| Some(&*it.serial) != own_serial);
     expiring.sort_by_key(|it| it.not_after);
+    let (due, short_lived): (Vec<_>, Vec<_>) = expiring
+        .into_iter()
+        .partition(|it| needs_renewal(it.not_before, it.not_after, cluster.now));
+    let remedy =
+        "renew them, and let the clients connect again. This warning ends ten minutes later";
+    let warning = describe_clients(&due, cluster.now).map(|list| {
+        Finding::warning(format!("certificates of clients need a renewal: {list}"), remedy)
+    });
+    let info = describe_clients(&short_lived, cluster.now)
+        .map(|list| Finding::info(format!("clients have certificates with a short life: {list}")));
+    warning.into_iter().chain(info).collect()
+}
+
+/// Names the first of these certificates, if there are any.
+fn describe_clients(certificates: &[&ClientCertificate], now: i64) -> Option<String> {
     let describe = |it: &&ClientCertificate| {
-        let end = match days_until(it.not_after, cluster.now) {
+        let end = match days_until(it.not_after, now) {
             ..0 => "has expired".to_owned(),
+            0 | 1 => "expires within two days".to_owned(),
             days => format!("expires in {days} days"),
         };
-        format!("{:?} at {} from the issuer {:?} {end}", it.name, it.address, it.issuer)
+        // The certificate of a client of the gateway has no name.
+        let serial = String::from_iter(it.serial.iter().map(|byte| format!("{byte:02X}")));
+        let name = match it.name.as_str() {
+            "" => format!("the serial number {serial}"),
+            name => format!("{name:?}"),
+        };
+        format!("{name} at {} from the issuer {:?} {end}", it.address, it.issuer)
     };
-    let mut list = Vec::from_iter(expiring.iter().take(LISTED_CLIENTS).map(describe));
-    if expiring.len() > list.len() {
-        list.push(format!("and {} more", expiring.len() - list.len()));
+    let mut list = Vec::from_iter(certificates.iter().take(LISTED_CLIENTS).map(describe));
+    if certificates.len() > list.len() {
+        list.push(format!("and {} more", certificates.len() - list.len()));
     }
-    let text = format!("certificates of clients need a renewal: {}", list.join(", "));
-    let remedy = "renew them, and let the clients connect again with the new ones";
-    (!list.is_empty()).then(|| Finding::warning(text, remedy))
+    (!list.is_empty()).then(|| list.join(", "))
 }
 
 fn days_until(end: i64, now: i64) -> i64 {

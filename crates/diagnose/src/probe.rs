@@ -84,6 +84,8 @@ pub struct EndpointState {
     pub metrics: Metrics,
     /// Its settings and the certificates of its clients, which pintle reports to root.
     pub(crate) report: Option<ReportResponse>,
+    /// The reason why a member of pintle has sent no such report.
+    pub(crate) report_error: Option<String>,
     /// Its quotas of prefixes, if it takes writes and any member has such quotas.
     pub(crate) quotas: Option<QuotasResponse>,
     /// The member's clock, in seconds since 1970.
@@ -200,6 +202,15 @@ pub async fn examine(
     if let Some(endpoint) = cluster.working_endpoint().map(str::to_owned) {
         let client = connector.client_at(&endpoint)?.with_deadline(deadline());
         add_shared_state(&mut cluster, &client, checks.keys).await;
+        let has_login = connector.user.is_some() || connector.token.is_some();
+        if let Some(access) = &mut cluster.access
+            && access.users.is_some()
+            && !has_login
+            && cluster.client_certificate.is_none()
+        {
+            // With authentication, only root gets the users.
+            access.is_enabled.get_or_insert(false);
+        }
         if checks.keys {
             cluster.v2_key_count =
                 v2_keys::count(&endpoint, prober.tls, prober.command_timeout).await;
@@ -277,10 +288,13 @@ async fn wait_for_entry_after(client: &ClusterClient, index: u64) -> Result<(), 
 async fn add_reports(cluster: &mut Cluster, deadline: Instant) {
     let is_asked = |state: &EndpointState| state.status.is_some() && state.may_be_pintle();
     let members = Vec::from_iter(cluster.endpoints.iter().filter(|state| is_asked(state)));
-    let ask = |client: ClusterClient| async move { client.read(&ReportRequest {}).await.ok() };
+    let ask = |client: ClusterClient| async move { client.read(&ReportRequest {}).await };
     let reports = ask_each(&members, deadline, ask).await;
     for (state, report) in cluster.endpoints.iter_mut().filter(|it| is_asked(it)).zip(reports) {
-        state.report = report;
+        match report {
+            Ok(report) => state.report = Some(report),
+            Err(error) => state.report_error = state.metrics.is_pintle().then(|| reason(error)),
+        }
     }
 }
 
@@ -319,7 +333,7 @@ fn unix_seconds(clock: &RealClock) -> i64 {
 impl Prober {
     fn new(connector: &Connector, command_timeout: Duration) -> Self {
         Self {
-            tls: connector.http_tls.clone(),
+            tls: connector.http_tls.for_probes(),
             dial_timeout: connector.options.dial_timeout,
             command_timeout,
             clock: RealClock::new(),

@@ -88,7 +88,19 @@ fn revocation_lists(settings: &MemberSettings) -> String {
 /// Returns a finding for each setting that differs, and one about founders.
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let differences = SETTINGS.iter().filter_map(|setting| difference(cluster, setting));
-    differences.chain(founders(cluster)).collect()
+    differences.chain(founders(cluster)).chain(left_out(cluster)).collect()
+}
+
+/// Names the voters of pintle that have not reported their settings, although others have.
+fn left_out(cluster: &Cluster) -> Vec<Finding> {
+    let has_report = cluster.endpoints.iter().any(|state| state.report.is_some());
+    let voters = cluster.answering().filter(|(_, status)| has_report && !status.is_learner);
+    let finding = |(state, _): (&EndpointState, _)| {
+        let (member, reason) = (cluster.title(state), state.report_error.as_ref()?);
+        let text = format!("the settings and clients of {member} are not checked: {reason}");
+        Some(Finding::info(text))
+    };
+    voters.filter_map(finding).collect()
 }
 
 fn difference(cluster: &Cluster, setting: &Setting) -> Option<Finding> {

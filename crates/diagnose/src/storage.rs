@@ -14,6 +14,9 @@ const FULL: f64 = 0.95;
 const MIN_FREE_BYTES: u64 = 100 << 20;
 /// With fewer revisions, missing compactions are no problem yet.
 const MANY_REVISIONS: i64 = 10_000;
+const RETENTION: &str = "pintle_auto_compaction_retention";
+/// In seconds.
+const DAY: f64 = 86_400.0;
 /// With more leases, each change of the leader takes long.
 const MANY_LEASES: usize = 100_000;
 
@@ -181,15 +184,7 @@ fn compactions(cluster: &Cluster, findings: &mut Vec<Finding>) {
     let compacted = |state: &EndpointState| {
         state.metrics.value("etcd_debugging_mvcc_compact_revision").is_none_or(|it| it > 0.0)
     };
-    // The leader compacts. The first time, it waits for a whole period.
-    let will_compact = |(state, status): (&EndpointState, &StatusResponse)| {
-        state.member_id == Some(status.leader)
-            && state.metrics.value("pintle_auto_compaction") == Some(1.0)
-    };
-    if revision < MANY_REVISIONS
-        || cluster.answering().any(|(state, _)| compacted(state))
-        || cluster.answering().any(will_compact)
-    {
+    if revision < MANY_REVISIONS || cluster.answering().any(|(state, _)| compacted(state)) {
         return;
     }
     let times = cluster.answering().filter_map(|(state, status)| time_until_full(state, status));
@@ -198,11 +193,28 @@ fn compactions(cluster: &Cluster, findings: &mut Vec<Finding>) {
         None => String::new(),
     };
     let text = format!("none of the {revision} revisions was ever compacted{until_full}");
-    let remedy = format!(
-        "start the members with --auto-compaction-retention=1h. Once: {}",
-        free_space(cluster)
-    );
-    findings.push(Finding::warning(text, remedy));
+    let leader = cluster.answering().find(|(state, status)| state.member_id == Some(status.leader));
+    let advice = "start the members with --auto-compaction-retention=1h";
+    findings.extend(match leader.and_then(|(state, status)| compacts_in_time(state, status)) {
+        Some(true) => None,
+        // The first compaction of etcd may still be to come.
+        None if leader.is_some_and(|(state, _)| state.uptime().is_some_and(|it| it < DAY)) => {
+            Some(Finding::info(format!("{text}. Unless they have that option, {advice}")))
+        }
+        _ => Some(Finding::warning(text, format!("{advice}. Once: {}", free_space(cluster)))),
+    });
+}
+
+/// Returns whether a leader's first compaction comes before its db file is full; `None` if the
+/// leader does not tell.
+fn compacts_in_time(state: &EndpointState, status: &StatusResponse) -> Option<bool> {
+    let (unit, retention) = state.metrics.values_by(RETENTION, "unit").pop()?;
+    let Space { counted, quota, .. } = Space::new(state, status);
+    let room = match unit {
+        "seconds" => time_until_full(state, status).map(|days| days * DAY),
+        _ => status.header.map(|it| it.revision as f64 * quota as f64 / counted as f64),
+    };
+    Some(retention > 0.0 && room.is_none_or(|room| quota == 0 || retention < room))
 }
 
 /// Returns the days until the quota is used up if nothing is compacted, at the average rate since
@@ -211,7 +223,7 @@ fn time_until_full(state: &EndpointState, status: &StatusResponse) -> Option<f64
     let written = state.metrics.value("etcd_debugging_mvcc_total_put_size_in_bytes")?;
     let space = Space::new(state, status);
     let free = space.quota.checked_sub(space.counted).filter(|_| space.quota > 0)?;
-    let days = free as f64 / (written / state.uptime()?) / 86_400.0;
+    let days = free as f64 / (written / state.uptime()?) / DAY;
     days.is_finite().then_some(days)
 }
 

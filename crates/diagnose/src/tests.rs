@@ -171,7 +171,7 @@ fn explains_why_a_cluster_is_not_available() {
     let endpoint = "localhost:1".to_owned();
     let absence = Some(Absence::down("timeout"));
     let findings = problems(vec![EndpointState { endpoint, absence, ..EndpointState::default() }]);
-    assert_eq!(findings[0].remedy, "check --endpoints and the TLS flags");
+    assert!(findings[0].remedy.starts_with("check --endpoints and the TLS flags. Otherwise start"));
 }
 
 #[test]
@@ -278,17 +278,29 @@ fn tells_when_a_store_without_compactions_is_full() {
 }
 
 #[test]
-fn a_young_cluster_is_not_told_to_compact_if_its_leader_will() {
-    for (compacting, warnings) in [(0, 0), (1, 1)] {
+fn a_young_cluster_is_not_told_to_compact_if_its_leader_will_in_time() {
+    let retention = |unit, it| format!("pintle_auto_compaction_retention{{unit=\"{unit}\"}} {it}");
+    for (metric, uptime, warnings) in [
+        (retention("seconds", 3600), 60, 0),
+        (retention("seconds", 3_600_000), 60, 1),
+        (retention("seconds", 0), 60, 1),
+        (retention("revisions", 1000), 60, 0),
+        (retention("revisions", 2_000_000_000), 60, 1),
+        (String::new(), 60, 0),
+        (String::new(), 100_000, 1),
+    ] {
         let mut endpoints = healthy();
-        for (at, state) in endpoints.iter_mut().enumerate() {
+        for state in &mut endpoints {
             state.metrics = Metrics::parse(&format!(
-                "etcd_debugging_mvcc_compact_revision -1\npintle_auto_compaction {}\n",
-                u8::from(at == compacting)
+                "etcd_debugging_mvcc_compact_revision -1\n{metric}\n\
+                 etcd_server_quota_backend_bytes 1000000000\n\
+                 etcd_debugging_mvcc_total_put_size_in_bytes 100000\n\
+                 process_start_time_seconds {}\n",
+                NOW - uptime
             ));
         }
         let found = problems(endpoints).into_iter().filter(|it| it.text.contains("compacted"));
-        assert_eq!(found.count(), warnings);
+        assert_eq!(found.count(), warnings, "{metric}");
     }
 }
 

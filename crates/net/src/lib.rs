@@ -57,10 +57,10 @@ pub use local_dialer::LocalDialer;
 pub use stream::Stream;
 pub use tls::{
     AcceptedStream, CertificateFiles, CertificateInfo, CertificateProblem, CipherSuiteError,
-    ClientTls, Endpoint, KeyError, Offer, OutdatedReason, Security, SelfSignedCertificate,
-    ServerTls, TlsError, TlsInfo, Validity, certificate_problems, offer,
-    presented_certificate_problems, read_private_key, read_public_key, self_signed_certificate,
-    unsupported_cipher_suites,
+    ClientTls, Endpoint, KeyError, Offer, OutdatedReason, PROBE_PROTOCOL, Security,
+    SelfSignedCertificate, ServerTls, TlsError, TlsInfo, Validity, certificate_problems,
+    needs_renewal, offer, presented_certificate_problems, read_private_key, read_public_key,
+    self_signed_certificate, unsupported_cipher_suites,
 };
 pub use url::{Scheme, Url, UrlError, host_port, parse_urls};
 

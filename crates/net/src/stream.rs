@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -84,6 +85,24 @@ impl Stream {
             // TLS handshakes take place after the move.
             Stream::Tls(..) => return Err(io::ErrorKind::Unsupported.into()),
         })
+    }
+
+    /// Returns the bytes that have arrived, and leaves them in the stream. Fails if the other side
+    /// has closed its half, even if there are such bytes.
+    pub fn peek_while_open<'a>(&self, buffer: &'a mut [u8]) -> io::Result<&'a [u8]> {
+        let socket = match self {
+            Stream::Tcp(stream) => stream.as_fd(),
+            Stream::Unix(stream) => stream.as_fd(),
+            Stream::Tls(..) => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        let mut state = [PollFd::new(&socket, PollFlags::IN | PollFlags::RDHUP)];
+        poll(&mut state, Some(&Timespec::default()))?;
+        let count = match state[0].revents() {
+            PollFlags::IN => recv(socket, &mut *buffer, RecvFlags::PEEK)?.0,
+            none if none.is_empty() => 0,
+            _ => return Err(io::ErrorKind::UnexpectedEof.into()),
+        };
+        Ok(&buffer[..count])
     }
 
     /// Waits for the first byte and returns it without removing it from the stream.

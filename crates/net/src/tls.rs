@@ -48,8 +48,8 @@ mod x509;
 
 pub(crate) use admission::Admission;
 pub use certificate_files::CertificateFiles;
-pub use certificate_info::CertificateInfo;
-pub use client::ClientTls;
+pub use certificate_info::{CertificateInfo, needs_renewal};
+pub use client::{ClientTls, PROBE_PROTOCOL};
 pub use credentials::{OutdatedReason, Validity};
 pub(crate) use handshake_error::with_tls_error_text;
 pub(crate) use presented::presented_chain;

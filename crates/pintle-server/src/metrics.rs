@@ -18,9 +18,14 @@ pub(crate) fn register(registry: &Registry, config: &MemberConfig) {
         .const_label("commit", version::GIT_SHA);
     pintle_api::register_metric(registry, IntGauge::with_opts(build)).set(1);
     pintle_api::register_metric(registry, CertificateMetrics::new(config.tls.files()));
-    let compacts = IntGauge::new("pintle_auto_compaction", "1 if old revisions are compacted.");
-    let is_on = config.compaction.auto != AutoCompaction::Off;
-    pintle_api::register_metric(registry, compacts).set(is_on.into());
+    let (unit, retention) = match config.compaction.auto {
+        AutoCompaction::Off => ("seconds", 0),
+        AutoCompaction::Periodic(period) => ("seconds", period.as_secs().max(1).cast_signed()),
+        AutoCompaction::Revision(revisions) => ("revisions", revisions),
+    };
+    let help = "The history that automatic compaction keeps, or 0 if that is off.";
+    let options = Opts::new("pintle_auto_compaction_retention", help).const_label("unit", unit);
+    pintle_api::register_metric(registry, IntGauge::with_opts(options)).set(retention);
 }
 
 /// Looks at the certificate files at each scrape.

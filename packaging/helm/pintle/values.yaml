@@ -116,7 +116,7 @@ quotas: []
 initialClusterToken: etcd-cluster-k8s
 # new: pods form a cluster if all of them are empty. existing: they wait for a member with data.
 # Default: existing after an upgrade of a running cluster with volumes, otherwise new.
-# With backup.initialUrl, empty pods restore the backup in either state.
+# With backup.initialUrl and no own command, empty pods restore the backup in either state.
 initialClusterState: ""
 logLevel: info
 # Further options, with the names of etcd's config file, such as `quota-backend-bytes: 4294967296`.

@@ -107,14 +107,12 @@ fn push(tool: impl Fn(&str) -> Command, repository: &Repository) -> anyhow::Resu
     // Helm has no flag like that of skopeo.
     let arguments = ["push", &format!("pintle-{VERSION}.tgz"), &repository.charts()];
     let push_chart = || run_command(tool("helm").args(arguments));
-    (0..CHART_RETRIES).fold(push_chart(), |pushed, retry| {
-        pushed.or_else(|_| {
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "a registry gives no sign of its return"
-            )]
-            std::thread::sleep(Duration::from_secs(1 << retry));
-            push_chart()
-        })
-    })
+    for retry in 0..CHART_RETRIES {
+        if push_chart().is_ok() {
+            return Ok(());
+        }
+        #[expect(clippy::disallowed_methods, reason = "a registry gives no sign of its return")]
+        std::thread::sleep(Duration::from_secs(1 << retry));
+    }
+    push_chart()
 }

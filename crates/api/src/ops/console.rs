@@ -16,6 +16,7 @@ use crate::http_body::{Request, read_body};
 use crate::http_connection;
 use crate::http_response::text_response;
 use crate::rpc::BoxFuture;
+use crate::start_gate::Admission;
 
 /// A request of a browser, with its whole body.
 #[derive(Debug)]
@@ -78,7 +79,14 @@ fn dialer<H: Host>(host: &Arc<H>, info: ConnectionInfo) -> LocalDialer {
         let info = ConnectionInfo { listener_kind, account, counted: None, ..info.clone() };
         runtime.spawn(async move {
             if let Ok(socket) = tokio::net::UnixStream::from_std(socket) {
-                http_connection::serve(host, pintle_net::Stream::Unix(socket), info, stop).await;
+                http_connection::serve(
+                    host,
+                    pintle_net::Stream::Unix(socket),
+                    info,
+                    Admission::Full,
+                    stop,
+                )
+                .await;
             }
         });
     })

@@ -15,7 +15,7 @@ pub(super) const COMMAND: Command = Command {
     long: "Shows the members, their leader and space, alarms, and the age of the backup.\n\
            LAG is the number of log entries by which a member is behind.\n\
            Return names the version of etcd that can take the place of pintle.\n\
-           The last lines have the worst finding of `pintle diagnose`.\n\
+           The last lines have the worst finding. Only `pintle diagnose` compares the keys.\n\
            The exit code is 1 if the cluster has no leader.",
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY
@@ -30,7 +30,9 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     }
     let cluster = examine(context, Checks { keys: false, hashes: false }).await?;
     if cluster.answering().next().is_none() {
-        return Err(Error::failed(cluster.describe_silence()));
+        // An error with a text would be followed by the same reasons once more.
+        context.write_error_line(format_args!("Error: {}", cluster.describe_silence()))?;
+        return Err(Error::reported());
     }
     context.write(cluster.overview().as_bytes())?;
     if cluster.leader().is_some() { Ok(()) } else { Err(Error::reported()) }

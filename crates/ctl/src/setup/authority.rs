@@ -94,8 +94,8 @@ impl Authority {
         Ok(params.signed_by(key, &self.issuer)?.pem())
     }
 
-    /// Returns a revocation list of version 2 in DER, the only form that etcd 3.7 reads. Members
-    /// look only at its serial numbers, so it serves for the other authority too.
+    /// Returns a revocation list of version 2 in DER, the only form that etcd 3.7 reads. Our long
+    /// serial numbers count for any issuer, so it serves for the other authority too.
     pub(super) fn revocation_list(&self, serials: Vec<Vec<u8>>) -> Result<Vec<u8>, Error> {
         let now = UNIX_EPOCH + RealClock::new().unix();
         let revoke = |serial: Vec<u8>| RevokedCertParams {

@@ -73,8 +73,8 @@ pub(super) const AUTH_LIMITS: &[Limit] = &[
         scope: Scope::Auth,
         text: "this version allows calls that pintle refuses. Without a valid token: MemberList, \
                Alarm, LeaseGrant, LeaseRevoke, LeaseKeepAlive, LeaseTimeToLive and LeaseLeases. \
-               Without the permission for the keys of a lease: the last three. Without the role \
-               root: Compact, and Alarm to raise or disarm one",
+               Without the permission for the keys of a lease: LeaseKeepAlive, LeaseTimeToLive and \
+               LeaseLeases. Without the role root: Compact, and Alarm to raise or disarm one",
         remedy: "let the clients of these calls log in, and give them the rights",
     },
     Limit {
@@ -111,12 +111,13 @@ pub(super) const AUTH_LIMITS: &[Limit] = &[
     },
     Limit {
         releases: &[(3, 2, 0)..(3, 5, 36)],
-        severity: Severity::Info,
+        severity: Severity::Warning,
         scope: Scope::Auth,
-        text: "during an alarm, this version checks no permissions for DeleteRange, LeaseRevoke \
-               and changes of users and roles. pintle refuses such calls, so the members would \
-               then differ",
-        remedy: "while etcd and pintle run together, free space only as root",
+        text: "during an alarm, this version executes DeleteRange, LeaseRevoke and changes of \
+               users and roles without the permission, which pintle refuses. After such a call, \
+               members of etcd can drop the writes that pintle acknowledges",
+        remedy: "keep the store far from its quota while etcd and pintle run together, or swap all \
+                 members while they are stopped",
     },
     Limit {
         releases: &[(3, 4, 28)..(3, 5, 0)],

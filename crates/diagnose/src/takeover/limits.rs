@@ -127,7 +127,11 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
         Scope::LimitedUsers => cluster.access.as_ref().is_none_or(Access::may_have_limited_users),
     });
     let finding = |limit: &Limit| {
-        let text = format!("{}: {}", limit.text, super::members_with(cluster, limit.releases)?);
+        let is_certain = matches!(limit.scope, Scope::All)
+            || cluster.access.as_ref().is_some_and(|access| access.is_enabled.is_some());
+        let condition = if is_certain { "" } else { "if authentication is on, " };
+        let members = super::members_with(cluster, limit.releases)?;
+        let text = format!("{condition}{}: {members}", limit.text);
         Some(Finding { severity: limit.severity, text, remedy: limit.remedy.to_owned() })
     };
     limits.filter_map(finding).collect()
@@ -142,6 +146,7 @@ mod tests {
         match (first, patch) {
             (0, _) => format!("before 3.{minor}"),
             _ if (first, first_patch + 1) == (minor, patch) => format!("3.{first}.{first_patch}"),
+            (_, 0) if first_patch > 0 => format!("3.{first} from 3.{first}.{first_patch} on"),
             (_, 0) if first + 1 == minor => format!("3.{first}"),
             (_, 0) => format!("3.{first} to 3.{}", minor - 1),
             _ => format!("3.{first}.{first_patch} to 3.{minor}.{}", patch - 1),

@@ -63,3 +63,22 @@ fn a_member_that_has_formed_its_own_cluster_is_named_and_the_others_are_still_ex
     let expected = "m1 (http://10.0.0.1:2379) is in another cluster: that one has the id 7";
     assert!(texts.len() > 1 && texts.contains(&expected.to_owned()), "{texts:?}");
 }
+
+#[test]
+fn without_a_member_list_the_endpoints_show_whether_waiting_helps() {
+    let [down, _, waiting, empty, ..] = all_states();
+    for (absences, is_lost) in [
+        ([&empty, &empty, &empty], true),
+        ([&waiting, &empty, &empty], true),
+        ([&waiting, &down, &empty], false),
+        ([&down, &down, &down], false),
+    ] {
+        let mut endpoints = healthy();
+        for (state, absence) in endpoints.iter_mut().zip(absences) {
+            state.disown(absence.clone());
+        }
+        let remedies = String::from_iter(problems(endpoints).into_iter().map(|it| it.remedy));
+        assert_eq!(remedies.contains("pintle recover"), is_lost, "{remedies}");
+        assert_eq!(remedies.to_lowercase().contains("start it, "), !is_lost, "{remedies}");
+    }
+}

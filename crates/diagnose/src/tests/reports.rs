@@ -43,7 +43,7 @@ fn each_setting_is_compared_among_the_voters_of_pintle() {
 }
 
 #[test]
-fn an_expiring_client_is_named_once_until_it_has_come_with_a_new_certificate() {
+fn an_expiring_client_is_named_once_and_no_other_client_hides_it() {
     let certificate = |days: i64, connections| ClientCertificate {
         name: "shop\n".to_owned(),
         issuer: "ca".to_owned(),
@@ -59,7 +59,8 @@ fn an_expiring_client_is_named_once_until_it_has_come_with_a_new_certificate() {
         ([certificate(9, 0), certificate(9, 1)], true),
         ([certificate(9, 0), certificate(9, 0)], true),
         ([certificate(9, 1), certificate(365, 1)], true),
-        ([certificate(9, 0), certificate(365, 0)], false),
+        ([certificate(9, 0), certificate(365, 0)], true),
+        ([ClientCertificate { not_before: NOW, ..certificate(9, 1) }, certificate(365, 1)], false),
         ([certificate(30, 1), certificate(365, 1)], false),
     ] {
         let mut endpoints = reporting();

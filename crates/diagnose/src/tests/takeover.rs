@@ -41,7 +41,8 @@ fn a_newer_cluster_needs_a_downgrade() {
 fn the_limits_with_authentication_follow_the_patch_release_and_the_users() {
     let (long_password, patroni, watch) = ("error: this version accepts a new", "Patroni", "Watch");
     for (release, is_enabled, role, words, is_reported) in [
-        ("3.4.27", None, "root", long_password, true),
+        ("3.4.27", Some(true), "root", long_password, true),
+        ("3.4.27", None, "root", "error: if authentication is on, this", true),
         ("3.4.28", None, "root", "error", false),
         ("3.4.23", Some(false), "app", "error", false),
         ("3.5.9", Some(true), "root", "error", true),
@@ -50,7 +51,8 @@ fn the_limits_with_authentication_follow_the_patch_release_and_the_users() {
         ("3.6.9", Some(true), "app", patroni, false),
         ("3.6.13", Some(true), "app", watch, true),
         ("3.6.13", Some(true), "root", watch, false),
-        ("3.5.35", Some(true), "app", "warning", false),
+        ("3.5.35", Some(true), "app", "warning: during an alarm", true),
+        ("3.5.35", Some(false), "app", "warning", false),
     ] {
         let users = [("root", "root"), ("user", role)];
         let users = Some(users.map(|(name, role)| (name.to_owned(), vec![role.to_owned()])).into());

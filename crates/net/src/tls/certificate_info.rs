@@ -7,6 +7,14 @@ use rustls::pki_types::pem::PemObject as _;
 
 use super::x509::{Certificate, is_valid_for_host};
 
+/// Returns whether a client's certificate has less than 30 days and less than a fifth of its
+/// lifetime left. One that lasts under a week is renewed by a program, and connections outlive it.
+pub fn needs_renewal(not_before: i64, not_after: i64, unix_seconds: i64) -> bool {
+    const DAY: i64 = 24 * 3600;
+    let lifetime = not_after.saturating_sub(not_before);
+    lifetime >= 7 * DAY && not_after.saturating_sub(unix_seconds) < (lifetime / 5).min(30 * DAY)
+}
+
 /// Names, addresses and validity of a certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CertificateInfo {

@@ -22,6 +22,13 @@ use super::x509::Usage;
 use crate::stream::Stream;
 use crate::url::Url;
 
+/// The name that a client offers beside HTTP/1.1 to get a handshake from a starting member.
+pub const PROBE_PROTOCOL: &str = "pintle-probe";
+
+pub(super) fn probe_protocols() -> Vec<Vec<u8>> {
+    vec![b"http/1.1".to_vec(), PROBE_PROTOCOL.into()]
+}
+
 /// TLS settings of a client, with the current contents of its files.
 pub struct ClientTls {
     info: TlsInfo,
@@ -64,6 +71,17 @@ impl ClientTls {
             client.connector()?;
         }
         Ok(Arc::new(client))
+    }
+
+    /// Returns the same settings for HTTP/1.1, with the offer of [`PROBE_PROTOCOL`].
+    pub fn for_probes(&self) -> Arc<ClientTls> {
+        let (info, credentials) = (self.info.clone(), Arc::clone(&self.credentials));
+        Arc::new(Self {
+            info,
+            protocols: probe_protocols(),
+            credentials,
+            current: Mutex::new(None),
+        })
     }
 
     /// Returns the client certificate.

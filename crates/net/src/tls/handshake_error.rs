@@ -69,6 +69,9 @@ fn alert_text(alert: AlertDescription) -> String {
         AlertDescription::DecryptError => "error decrypting message".to_owned(),
         AlertDescription::ProtocolVersion => "protocol version not supported".to_owned(),
         AlertDescription::CertificateRequired => "certificate required".to_owned(),
+        AlertDescription::NoApplicationProtocol => {
+            "no application protocol, as from a member that waits to join its cluster".to_owned()
+        }
         other => format!("{other:?}"),
     }
 }

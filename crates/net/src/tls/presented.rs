@@ -69,12 +69,13 @@ async fn begin_handshake(
     names: Arc<RecordAuthorities>,
 ) -> Option<Vec<CertificateDer<'static>>> {
     let recorder = Arc::new(RecordCertificates::default());
-    let config = ClientConfig::builder_with_provider(TlsInfo::default().provider())
+    let mut config = ClientConfig::builder_with_provider(TlsInfo::default().provider())
         .with_safe_default_protocol_versions()
         .expect("the provider supports the default versions")
         .dangerous()
         .with_custom_certificate_verifier(Arc::clone(&recorder) as _)
         .with_client_cert_resolver(names);
+    config.alpn_protocols = super::client::probe_protocols();
     let mut session = ClientConnection::new(Arc::new(config), server_name(host).ok()?).ok()?;
     let mut stream = BufReader::with_capacity(BUFFER_BYTES, stream);
     // The recorder makes the handshake fail.

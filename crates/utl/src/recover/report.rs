@@ -193,7 +193,8 @@ impl Survey {
             ),
             step(
                 &format!(
-                    "Start the new member at {}, with its other options as before:",
+                    "Start the new member at {}, with its other options as before. If it has a config \
+                     file, write these options into that, because flags are ignored then:",
                     urls.join(",")
                 ),
                 vec![format!("pintle --name {name} --data-dir {data_dir}{wal_dir}{v2}")],
@@ -201,8 +202,7 @@ impl Survey {
             step(
                 &format!(
                     "Start each other member with an empty directory, and its other options as \
-                     before.{login} With a config file, write the options into it, because flags \
-                     are ignored:"
+                     before.{login} Add these options, in its config file if it has one:"
                 ),
                 joins,
             ),

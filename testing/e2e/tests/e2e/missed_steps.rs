@@ -53,7 +53,8 @@ fn a_host_that_has_missed_a_revocation_is_named_and_gives_the_administrator_no_r
         [[ $out = *'c has an empty list'* ]]
         refuses 'is refusing this login' as laptop status --endpoints https://$HOST:2379
         send c; await lacks revocation pintle diagnose
-        has 'user alice is deleted' pintle cert revoke prod alice"#,
+        pintle user add alice:password; has 'unless that is done' pintle cert revoke prod alice
+        pintle user get alice"#,
     );
 }
 
@@ -80,6 +81,7 @@ fn a_member_without_a_quorum_says_so_and_serves_its_waiting_clients_later() {
         await refuses "$HOST:2379 is waiting for a quorum" pintle status --command-timeout 2s
         [[ $out != *timeout* ]]
         await refuses 'no leader. Remedy: leave it running' pintle diagnose --command-timeout 2s
+        refuses 'timeout' curl -sS --connect-timeout 0.5 -k https://$HOST:2379/version
         pintle get color --command-timeout 60s --endpoints https://$HOST:2379 >value & reader=$!
         start b; wait $reader; grep red value"#,
     );

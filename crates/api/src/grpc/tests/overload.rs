@@ -56,7 +56,13 @@ impl Server {
             account: services.open_account(),
         };
         let stop = services.stop.subscribe();
-        let serving = crate::http_connection::serve(services, ours, info, stop);
+        let serving = crate::http_connection::serve(
+            services,
+            ours,
+            info,
+            crate::start_gate::Admission::Full,
+            stop,
+        );
         self.connections.push(tokio::spawn(serving));
         theirs
     }

@@ -1,7 +1,6 @@
 //! The clients that the next step of a rotation would lock out. The members see their certificates.
 
 use pintle_diagnose::certificates_in_use;
-use pintle_proto::pintlepb::ClientCertificate;
 
 use crate::setup::authority::read_certificate;
 use crate::setup::cluster;
@@ -31,8 +30,11 @@ pub(super) async fn find(context: &mut Context, folder: &Folder) -> Result<Vec<S
         }
     }
     let new_issuer = read_certificate(&folder.authority_path(CLIENT_CA))?.common_name;
+    let (host_users, host_serials) = hosts(folder)?;
     for certificate in certificates_in_use(reports.iter()) {
-        if certificate.issuer == new_issuer || is_of_host(folder, certificate)? {
+        let is_of_host = host_users.contains(&certificate.name)
+            || host_serials.iter().any(|serial| *serial == certificate.serial);
+        if certificate.issuer == new_issuer || is_of_host {
             continue;
         }
         // The certificate of a client of the gateway has no name.
@@ -53,13 +55,12 @@ pub(super) async fn find(context: &mut Context, folder: &Folder) -> Result<Vec<S
     Ok(problems)
 }
 
-/// Returns whether a host has the certificate. The hosts get their keys in the next step.
-fn is_of_host(folder: &Folder, certificate: &ClientCertificate) -> Result<bool, Error> {
+/// Returns the users and the serial numbers of the hosts, which get their keys in the next step.
+fn hosts(folder: &Folder) -> Result<(Vec<String>, Vec<Vec<u8>>), Error> {
     let mut files = folder.certificates()?;
     files.retain(|file| file.holder.kind == Kind::Host);
+    let users = files.iter().map(|file| host_user(&file.holder.name)).collect();
     // In a folder without a register, the hosts log in as root.
-    let has_serial = |path| read_certificate(path).is_ok_and(|it| it.serial == certificate.serial);
-    Ok(files
-        .iter()
-        .any(|file| certificate.name == host_user(&file.holder.name) || has_serial(&file.path)))
+    let certificates = files.iter().flat_map(|file| read_certificate(&file.path));
+    Ok((users, certificates.map(|it| it.serial).collect()))
 }

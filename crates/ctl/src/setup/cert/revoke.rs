@@ -47,7 +47,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     }
     let dir = folder.path.join(holder.dir());
     let mut state = format!("The keys of {} work until you have taken these steps.", holder.name);
-    if dir.exists() || !folder.register.is_revoked(&holder) {
+    let is_first_run = dir.exists() || !folder.register.is_revoked(&holder);
+    if is_first_run {
         if !revoked_keys(&folder, &holder.name)?.is_empty() {
             state += " These are the keys that it got after its earlier revocation.";
         }
@@ -74,12 +75,14 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let mut steps = describe_steps(&folder, &holder, &pintle)?;
     if holder.kind == Kind::Admin && holder.name != "root" {
         let name = &holder.name;
-        match cluster::delete_user(&folder, name).await {
-            Ok(()) => state += &format!("\nThe user {name} is deleted, and has lost its rights."),
-            Err(error) => steps.insert(0, format!(
-                "Delete the user, which has failed because {}:\n     {pintle} user delete {name}",
-                error.text
-            )),
+        let step = |why: &str| format!("Delete the user, {why}:\n     {pintle} user delete {name}");
+        // After the first run, the name may be somebody else's.
+        if !is_first_run {
+            steps.insert(0, step("unless that is done"));
+        } else if let Err(error) = cluster::delete_user(&folder, name).await {
+            steps.insert(0, step(&format!("which has failed because {}", error.text)));
+        } else {
+            state += &format!("\nThe user {name} is deleted already.");
         }
     }
     context.write_line(state)?;

@@ -246,7 +246,7 @@ impl Round<'_> {
         {
             return Err(Action::Refuse(format!(
                 "the name {name:?} is in use by the member {} at {}: set another --name, or remove \
-                 that member",
+                 that member. If it is this one, give that URL to --initial-advertise-peer-urls",
                 namesake.id,
                 namesake.peer_urls.join(",")
             )));
