@@ -13,8 +13,10 @@ use tokio::time::sleep;
 
 /// The beginning of the only request that a member answers while it starts.
 pub(crate) const METRICS_REQUEST: &[u8] = b"GET /metrics ";
-/// More than the hello of our own client takes.
-const MAX_HELLO_BYTES: usize = 4096;
+/// A connection that has sent this much is closed. Once the kernel's buffer is full, the end of a
+/// connection waits behind its unread bytes, so we would not see the client leave.
+const MAX_WAITING_BYTES: usize = 32 << 10;
+const TLS_HANDSHAKE_RECORD: u8 = 0x16;
 /// The kernel gives no sign of further bytes behind unread ones, so we look with growing pauses.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -43,15 +45,18 @@ pub(crate) async fn wait(stream: &Stream, mut is_held: watch::Receiver<bool>) ->
     Some(Admission::Full)
 }
 
-/// Returns whether the bytes so far are those of a probe; `None` if the client has left.
+/// Returns whether the bytes so far are those of a probe; `None` if the connection is to end.
 fn is_probe(stream: &Stream) -> Option<bool> {
-    let mut buffer = [0; MAX_HELLO_BYTES];
-    let bytes = stream.peek_while_open(&mut buffer).ok()?;
-    let protocol = PROBE_PROTOCOL.as_bytes();
-    Some(
-        bytes.starts_with(METRICS_REQUEST)
-            || bytes.windows(protocol.len()).any(|it| it == protocol),
-    )
+    let (mut buffer, protocol) = ([0; MAX_WAITING_BYTES], PROBE_PROTOCOL.as_bytes());
+    match stream.peek_while_open(&mut buffer).ok()? {
+        bytes if bytes.len() == MAX_WAITING_BYTES => None,
+        [TLS_HANDSHAKE_RECORD, hello @ ..] => Some(
+            hello
+                .windows(protocol.len() + 1)
+                .any(|name| usize::from(name[0]) == protocol.len() && name.ends_with(protocol)),
+        ),
+        bytes => Some(bytes.starts_with(METRICS_REQUEST)),
+    }
 }
 
 #[cfg(test)]
@@ -63,6 +68,14 @@ mod tests {
     use tokio::net::UnixStream;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_whose_end_could_go_unseen_is_closed() {
+        let (is_held, (mut client, server)) =
+            (watch::Sender::new(true), UnixStream::pair().unwrap());
+        client.write_all(&vec![b'x'; MAX_WAITING_BYTES]).await.unwrap();
+        assert_eq!(wait(&Stream::Unix(server), is_held.subscribe()).await, None);
+    }
 
     #[tokio::test]
     async fn a_request_waits_unread_and_is_dropped_if_its_client_has_left() {

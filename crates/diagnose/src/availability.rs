@@ -116,8 +116,8 @@ fn remedy(cluster: &Cluster, state: &EndpointState, absence: &Absence) -> String
             return format!("check --endpoints and the TLS flags. Otherwise {}", remedies::START);
         }
         (Absence::WaitsForQuorum, None) if has_quorum => {
-            "keep its files. It is not in the member list of the cluster that answers, which may be \
-             a new one without your data"
+            "keep its files. Its URL is not in the member list of the cluster that answers. Unless \
+             it is another name of a member, that cluster may be a new one without your data"
         }
         (Absence::WaitsForQuorum, _) if lost_data(cluster).is_some() => {
             "keep its files, which may be the last copy of the data"

@@ -207,8 +207,9 @@ pub async fn examine(
             && access.users.is_some()
             && !has_login
             && cluster.client_certificate.is_none()
+            && cluster.alarms.is_empty()
         {
-            // With authentication, only root gets the users.
+            // With authentication, only root gets the users, except during an alarm.
             access.is_enabled.get_or_insert(false);
         }
         if checks.keys {

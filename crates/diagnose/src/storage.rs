@@ -189,6 +189,7 @@ fn compactions(cluster: &Cluster, findings: &mut Vec<Finding>) {
     }
     let times = cluster.answering().filter_map(|(state, status)| time_until_full(state, status));
     let until_full = match times.min_by(f64::total_cmp) {
+        Some(..0.1) => ". At this rate, the db file is full within hours".to_owned(),
         Some(days) => format!(". At this rate, the db file is full in {days:.1} days"),
         None => String::new(),
     };

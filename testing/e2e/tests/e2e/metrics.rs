@@ -24,6 +24,7 @@ const MISSING_FAMILIES: &[(&str, &str)] = &[
 
 /// Families that only pintle has. COMPAT.md lists them.
 const ADDED_FAMILIES: &[&str] = &[
+    "pintle_auto_compaction_retention",
     "pintle_budget_capacity_bytes",
     "pintle_budget_closed_connections_total",
     "pintle_budget_in_flight_bytes",
@@ -46,6 +47,7 @@ const ADDED_FAMILIES: &[&str] = &[
     "pintle_server_slow_disk_transfers_total",
     "pintle_server_watch_weight",
     "pintle_server_watches_refused_total",
+    "pintle_tls_client_certificates_expiring",
 ];
 
 /// Samples whose values depend on the requests alone.

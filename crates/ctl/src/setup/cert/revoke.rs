@@ -82,7 +82,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         } else if let Err(error) = cluster::delete_user(&folder, name).await {
             steps.insert(0, step(&format!("which has failed because {}", error.text)));
         } else {
-            state += &format!("\nThe user {name} is deleted already.");
+            state += &format!("\nThe user {name} is deleted now.");
         }
     }
     context.write_line(state)?;
