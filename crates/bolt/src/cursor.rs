@@ -231,7 +231,13 @@ impl<'a> Cursor<'a> {
                 let Some(element) = node.element(index) else { return Ok(None) };
                 return Ok(Some(element).filter(|element| self.is_inside(&element.key)));
             }
-            let child = node.child(index, loader)?;
+            // A long scan would displace all other leaves from the cache.
+            let child = match &*node {
+                PageOrNode::Page(page) if let Some(id) = page.child(index) => {
+                    PageOrNode::Page(loader.pager.load_in_passing(id, loader.high_water)?)
+                }
+                node => node.child(index, loader)?,
+            };
             self.enter(child, loader)?;
         }
         Ok(None)

@@ -50,6 +50,7 @@ mod freelist;
 mod image;
 mod image_parser;
 mod leaves;
+mod many_values;
 mod meta;
 mod node;
 mod open;

@@ -35,6 +35,15 @@ impl Pager {
     /// Returns a leaf or branch page, from the cache if possible. Its overflow pages must be below
     /// the high water mark.
     pub(crate) fn load(&self, id: u64, high_water: u64) -> Result<Arc<Page>, Error> {
+        self.find_or_read(id, high_water, true)
+    }
+
+    /// Returns a page like [`Pager::load`], but adds no leaf to the cache.
+    pub(crate) fn load_in_passing(&self, id: u64, high_water: u64) -> Result<Arc<Page>, Error> {
+        self.find_or_read(id, high_water, false)
+    }
+
+    fn find_or_read(&self, id: u64, high_water: u64, keeps_leaf: bool) -> Result<Arc<Page>, Error> {
         if let Some(page) = self.cache.find(id)
             && page.run().end() <= high_water
         {
@@ -45,7 +54,9 @@ impl Pager {
         if page.kind() == PageKind::Leaf && !page.has_buckets() {
             self.leaf_pages.store(page.run().len.min(MAX_GUESSED_PAGES), Ordering::Relaxed);
         }
-        self.cache.insert(Arc::clone(&page));
+        if keeps_leaf || page.kind() == PageKind::Branch {
+            self.cache.insert(Arc::clone(&page));
+        }
         Ok(page)
     }
 

@@ -39,6 +39,8 @@ use crate::{Error, Revision};
 /// The size of the records that one commit may copy for a compaction. Their old pages are free only
 /// afterwards, so a compaction that ran ahead of the commits could double the file.
 const MAX_RETAINED_BYTES: usize = 16 << 20;
+/// The number of records that the system is asked to read ahead at a time.
+const PREFETCHED_RECORDS: usize = 1000;
 
 /// A db file with buffered writes. Clones refer to the same backend.
 #[derive(Debug, Clone)]
@@ -340,13 +342,12 @@ impl Backend {
             Some(tx) => tx.bucket(KEY_BUCKET)?,
             None => None,
         };
-        if let Some(bucket) = &bucket {
-            bucket.prefetch(revisions.iter().skip(1).map(|it| RecordKey::put(*it).encode()));
-        }
-        for (value, revision) in out.iter_mut().zip(revisions) {
-            if let (None, Some(bucket)) = (&value, &bucket) {
-                *value = bucket.get(RecordKey::put(*revision).encode().as_ref())?;
+        match (&bucket, revisions) {
+            (None, _) => {}
+            (Some(bucket), [only]) => {
+                out[0] = bucket.get(RecordKey::put(*only).encode().as_ref())?
             }
+            (Some(bucket), _) => load_missing(bucket, revisions, &mut out)?,
         }
         let found = out.into_iter().zip(revisions);
         found.map(|(value, revision)| value.ok_or_else(|| missing_record(*revision))).collect()
@@ -384,6 +385,25 @@ impl WriteBuffers {
     fn oldest_first(&self) -> impl Iterator<Item = &WriteBuffer> {
         self.sealed.as_deref().into_iter().chain([&self.active])
     }
+}
+
+/// Reads the records that `out` lacks in the order of the file's keys, so that neighbours share the
+/// read of their leaf.
+fn load_missing(
+    bucket: &pintle_bolt::Bucket,
+    revisions: &[Revision],
+    out: &mut [Option<Bytes>],
+) -> Result<(), Error> {
+    let mut missing = Vec::from_iter((0..out.len()).filter(|at| out[*at].is_none()));
+    missing.sort_unstable_by_key(|at| revisions[*at]);
+    for chunk in missing.chunks(PREFETCHED_RECORDS) {
+        let keys = Vec::from_iter(chunk.iter().map(|at| RecordKey::put(revisions[*at]).encode()));
+        bucket.prefetch(keys.iter().skip(1));
+        let mut positions = chunk.iter();
+        bucket
+            .get_each(&keys, |value| out[*positions.next().expect("one for each key")] = value)?;
+    }
+    Ok(())
 }
 
 fn create_buckets(db: &pintle_bolt::Db) -> Result<(), pintle_bolt::Error> {

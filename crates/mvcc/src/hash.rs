@@ -20,6 +20,8 @@ use crate::{Bucket, Error, Reader, Revision};
 const HASH_CHUNK: usize = 1000;
 /// The number of keys looked up while the lock of the index is held once.
 pub(crate) const LOOKUP_CHUNK: usize = 64;
+/// The size of the records that are hashed with one call.
+const MAX_PENDING_BYTES: usize = 32 << 10;
 /// The maximum number of stored compaction hashes.
 const MAX_STORED_HASHES: usize = 10;
 /// Keys of the `meta` bucket that differ between members with equal data.
@@ -98,13 +100,15 @@ impl Reader {
 #[derive(Debug)]
 pub(crate) struct Hasher {
     crc: u32,
+    /// The bytes that `crc` lacks. The processor hashes a long run several times as fast.
+    pending: Vec<u8>,
     compact_revision: i64,
     revision: i64,
 }
 
 impl Hasher {
     pub(crate) fn new(compact_revision: i64, revision: i64) -> Self {
-        Self { crc: crc32c::crc32c(KEY_BUCKET), compact_revision, revision }
+        Self { crc: 0, pending: KEY_BUCKET.to_vec(), compact_revision, revision }
     }
 
     /// Returns true if the record is included only if a compaction retains it.
@@ -123,13 +127,17 @@ impl Hasher {
         {
             return;
         }
-        self.crc = crc32c::crc32c_append(self.crc, key.encode().as_ref());
-        self.crc = crc32c::crc32c_append(self.crc, value);
+        self.pending.extend_from_slice(key.encode().as_ref());
+        if self.pending.len() + value.len() < MAX_PENDING_BYTES {
+            return self.pending.extend_from_slice(value);
+        }
+        self.crc = crc32c::crc32c_append(crc32c::crc32c_append(self.crc, &self.pending), value);
+        self.pending.clear();
     }
 
     pub(crate) fn finish(&self) -> HashKv {
-        let Self { crc, compact_revision, revision } = *self;
-        HashKv { hash: crc, compact_revision, revision }
+        let Self { crc, ref pending, compact_revision, revision } = *self;
+        HashKv { hash: crc32c::crc32c_append(crc, pending), compact_revision, revision }
     }
 }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::index::{Change, SCAN_CHUNK, ScanRange};
+use crate::hash::LOOKUP_CHUNK;
+use crate::index::{Change, SCAN_CHUNK, ScanRange, StateAt};
 use crate::kv::{KvFields, canonical_key_bytes};
 use crate::record::RecordKey;
 use crate::{
@@ -19,6 +20,8 @@ const READ_CHUNK: usize = 1001;
 
 /// The maximum number of changes that [`Reader::history_of_range`] reads one by one.
 const MAX_POINT_READS: usize = 64;
+/// The lower bound of that limit, because a scan of even one revision can be very long.
+const MIN_POINT_READS: usize = 4;
 /// Reading one change by its revision costs about as much as reading this many in a sequential
 /// scan.
 const SEQUENTIAL_READS_PER_POINT_READ: usize = 16;
@@ -79,14 +82,19 @@ impl Reader {
             }
             let worthwhile_reads =
                 usize::try_from(current + 1 - from).unwrap_or(0) / SEQUENTIAL_READS_PER_POINT_READ;
-            let limit = MAX_POINT_READS.min(worthwhile_reads);
-            let (mut found, mut keys) = (Vec::new(), 0);
+            let limit = worthwhile_reads.clamp(MIN_POINT_READS, MAX_POINT_READS);
+            let (mut found, mut keys, mut reads) = (Vec::new(), 0, 0);
             let flow = index.visit(&ScanRange::from(range), from - 1, &mut |entry| {
                 keys += 1;
                 let changes =
                     entry.changes_from(from).take_while(|change| change.main() <= current);
-                found.extend(changes.take(limit + 1).map(|change| (change, entry.shared_key())));
-                let too_many = keys > SCAN_CHUNK || found.len() > limit;
+                for change in changes.take(2 * limit + 2) {
+                    // A deletion needs no read. Two never follow each other, so this many changes
+                    // have more than `limit` puts.
+                    reads += usize::from(!change.is_tombstone());
+                    found.push((change, entry.shared_key()));
+                }
+                let too_many = keys > SCAN_CHUNK || reads > limit;
                 if too_many { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
             if flow.is_break() {
@@ -133,6 +141,32 @@ impl Reader {
         Ok(KeyChanges { events, last_revision })
     }
 
+    /// Returns the states of keys at revisions, or `None` for those that are absent or compacted.
+    fn kvs_at(&self, wanted: &[(&[u8], i64)]) -> Result<Vec<Option<Bytes>>, Error> {
+        let (mut kvs, mut in_file, mut pins) = (Vec::new(), Vec::new(), Vec::new());
+        for chunk in wanted.chunks(LOOKUP_CHUNK) {
+            let (index, compacted) = (self.shared.index(), self.compact_revision());
+            let readable = chunk.iter().map(|(_, main)| *main).filter(|main| *main >= compacted);
+            pins.extend(readable.min().map(|oldest| self.shared.pin(oldest)));
+            for (key, main) in chunk {
+                let state =
+                    index.get(key).filter(|_| *main >= compacted).and_then(|it| it.at(*main));
+                in_file.extend(state.and_then(StateAt::record).map(|record| (kvs.len(), record)));
+                kvs.push(if let Some(StateAt::Cached(kv)) = state {
+                    Some(kv.clone())
+                } else {
+                    None
+                });
+            }
+        }
+        let (positions, revisions): (Vec<_>, Vec<_>) = in_file.into_iter().unzip();
+        for (at, record) in positions.into_iter().zip(self.shared.backend.records(&revisions)?) {
+            KvFields::parse(&record)?;
+            kvs[at] = Some(record);
+        }
+        Ok(kvs)
+    }
+
     fn check_not_compacted(&self, from: i64) -> Result<(), Error> {
         if from < self.compact_revision() { Err(Error::Compacted) } else { Ok(()) }
     }
@@ -175,6 +209,10 @@ impl History for Reader {
         limit_bytes: usize,
     ) -> Result<Option<KeyChanges>, HistoryError> {
         self.history_of_range(range, from, limit_bytes).map_err(into_history_error)
+    }
+
+    fn kvs_at(&self, wanted: &[(&[u8], i64)]) -> Result<Vec<Option<Bytes>>, HistoryError> {
+        self.kvs_at(wanted).map_err(into_history_error)
     }
 
     fn cached_kv_at(&self, key: &[u8], main: i64) -> Option<Bytes> {

@@ -4,6 +4,7 @@
 mod abbreviated_keys;
 mod builder;
 mod key_entry;
+mod older_changes;
 mod tree;
 mod walk;
 
@@ -15,8 +16,8 @@ use crate::{Growth, Usage};
 pub(crate) use builder::{BuiltIndex, IndexBuilder, Record};
 pub(crate) use key_entry::{Change, KeyEntry, StateAt};
 use tree::{Child, Node};
-pub(crate) use walk::ScanRange;
 use walk::{Counter, Sweep, SweepTask};
+pub(crate) use walk::{Direction, ScanRange};
 
 /// The maximum number of entries that a scan visits before it releases the lock of the index.
 pub(crate) const SCAN_CHUNK: usize = 1000;
@@ -116,9 +117,20 @@ impl Index {
         revision: i64,
         visitor: &mut impl FnMut(&KeyEntry) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
+        self.visit_in(Direction::Ascending, range, revision, visitor)
+    }
+
+    /// Like [`Index::visit`], in either direction.
+    pub(crate) fn visit_in<B>(
+        &self,
+        direction: Direction,
+        range: &ScanRange,
+        revision: i64,
+        visitor: &mut impl FnMut(&KeyEntry) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
         match range.single() {
             Some(key) => self.get(key).map_or(ControlFlow::Continue(()), visitor),
-            None => walk::visit(&self.root, range.bounds(), revision, visitor),
+            None => walk::visit(&self.root, range.bounds(), revision, direction, visitor),
         }
     }
 

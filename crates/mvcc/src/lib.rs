@@ -31,9 +31,9 @@
 //! This crate does not depend on raft, users, sockets or the wall clock.
 //!
 //! Files in reading order: `revision`, `key_range`, `kv`, `record`, `event`; `index` (`key_entry`,
-//! `abbreviated_keys`, `tree`, `walk`, `builder`); `backend` (`write_buffer`, `scan`, `checksums`);
-//! `store`, `restore`, `write`, `read` (`remaining_rows`), `history`, `compact`, `hash`,
-//! `raise_revision`, `compare`; `watch`.
+//! `older_changes`, `abbreviated_keys`, `tree`, `walk`, `builder`); `backend` (`write_buffer`,
+//! `scan`, `checksums`); `store`, `restore`, `write`, `read` (`range_scan`, `remaining_rows`),
+//! `history`, `compact`, `hash`, `raise_revision`, `compare`; `watch`.
 
 mod backend;
 mod compact;

@@ -1,26 +1,26 @@
 mod prefixes;
+mod range_scan;
 mod range_size;
+mod read_ahead;
 mod remaining_rows;
 
-use std::cmp::Reverse;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::index::{Index, KeyEntry, SCAN_CHUNK, ScanRange, StateAt};
-use crate::kv::{KvFields, field_len};
+use crate::index::{Direction, ScanRange};
+use crate::kv::KvFields;
 use crate::restore::{FINISHED_COMPACTION, read_compaction_mark};
 use crate::store::Shared;
-use crate::{Backend, Error, KeyRange, Revision};
+use crate::{Backend, Error, KeyRange};
+use range_scan::RangeScan;
+use read_ahead::ReadAhead;
 
 pub use prefixes::MAX_DIRECTORIES;
 pub use range_size::RangeSize;
+pub(crate) use read_ahead::ReadAheadBudget;
 pub(crate) use remaining_rows::OpenRanges;
 pub use remaining_rows::RemainingRows;
-
-/// The number of rows that a read in parts loads from the db file at a time. Their size is unknown.
-const MAX_UNLOADED_ROWS: usize = 64;
 
 /// Reads the store, from any thread. Clones are cheap and read the same store.
 #[derive(Debug, Clone)]
@@ -38,6 +38,12 @@ pub enum SortOrder {
     Ascend,
     /// Greatest first.
     Descend,
+}
+
+impl SortOrder {
+    fn direction(self) -> Direction {
+        if self == Self::Descend { Direction::Descending } else { Direction::Ascending }
+    }
 }
 
 /// The field by which a range response is sorted. Rows with equal fields are sorted by key.
@@ -113,7 +119,7 @@ impl Range {
 
     /// Returns true if the rows are read in the order of the response, without dropping any.
     fn is_in_index_order(&self) -> bool {
-        self.sort_target_and_direction().is_none() && !self.has_filters()
+        self.sort().is_none() && !self.has_filters()
     }
 
     fn matches_filters(&self, fields: &KvFields<'_>) -> bool {
@@ -125,13 +131,14 @@ impl Range {
             && not_below(fields.create_revision, self.min_create_revision)
     }
 
-    /// Returns the field to sort by and whether to sort descending, or `None` if the order of the
-    /// index is already the requested one.
-    fn sort_target_and_direction(&self) -> Option<(SortTarget, bool)> {
-        match (self.target, self.order) {
-            (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => None,
-            (target, order) => Some((target, order == SortOrder::Descend)),
-        }
+    /// Returns the sort that follows the scan, if the target is not the key.
+    fn sort(&self) -> Option<(SortTarget, Direction)> {
+        (self.target != SortTarget::Key).then_some((self.target, self.order.direction()))
+    }
+
+    /// Returns the direction of the scan.
+    fn direction(&self) -> Direction {
+        if self.sort().is_some() { Direction::Ascending } else { self.order.direction() }
     }
 
     /// Returns the limit as a number of rows; `usize::MAX` for no limit.
@@ -179,7 +186,7 @@ impl Reader {
 
     /// Reads a range like [`range`](Self::range), but returns rows only up to a size of about
     /// `max_bytes`. The others are measured, and can be read later at the same revision. Rows that
-    /// are sorted or filtered are returned at once.
+    /// are filtered, or sorted by another field than the key, are returned at once.
     pub fn range_up_to(
         &self,
         request: &Range,
@@ -273,7 +280,7 @@ impl Shared {
         current: Option<i64>,
         max_bytes: usize,
     ) -> Result<(RangeResult, Option<Box<RemainingRows>>), Error> {
-        let mut index = self.index();
+        let index = self.index();
         let current = current.unwrap_or_else(|| self.current());
         let revision = self.resolve_revision(request.revision, current)?;
         let mut scan = RangeScan::new(request, revision);
@@ -285,25 +292,26 @@ impl Shared {
         if let KeyRange::Single(key) = &request.keys {
             scan.read_single_key(&index, key);
             let is_current = request.revision <= 0 && !request.keys_only;
-            evicted = scan.unloaded.first().filter(|_| is_current).map(|(_, at)| (key, *at));
+            let record = scan.rows.first().and_then(|row| row.in_file);
+            evicted = record.filter(|_| is_current).map(|at| (key, at));
         }
-        let mut pin = None;
-        loop {
-            let done = scan.step(&index);
-            if !done || !scan.unloaded.is_empty() || scan.found_bytes > scan.max_bytes {
-                pin.get_or_insert_with(|| self.pin(revision));
-            }
-            drop(index);
-            scan.load_values(&self.backend)?;
-            if done {
-                if let Some(((key, revision), record)) = evicted.zip(scan.kvs.first()) {
-                    self.cache_value(key, revision, record);
-                }
-                let remaining = pin.and_then(|pin| RemainingRows::after(&scan, pin));
-                return Ok((scan.finish(current), remaining));
-            }
-            index = self.index();
+        let mut is_done = scan.step(&index);
+        let reads_more = scan.measured.count > 0 || scan.rows.iter().any(|it| it.in_file.is_some());
+        let pin = (!is_done || reads_more).then(|| self.pin(revision));
+        drop(index);
+        let sorts_by_value = !is_done && request.target == SortTarget::Value;
+        let read_ahead = sorts_by_value.then(|| self.read_ahead_budget.take(usize::MAX));
+        let load_bytes = read_ahead.as_ref().map_or(0, ReadAhead::row_bytes);
+        while !is_done {
+            scan.drop_rows_if_many(&self.backend, load_bytes)?;
+            is_done = scan.step(&self.index());
         }
+        let result = scan.finish(&self.backend, current)?;
+        if let Some(((key, revision), record)) = evicted.zip(result.kvs.first()) {
+            self.cache_value(key, revision, record);
+        }
+        let remaining = pin.and_then(|pin| RemainingRows::after(&scan, result.kvs.last()?, pin));
+        Ok((result, remaining))
     }
 
     /// Returns the revision that a request refers to. The caller must hold the lock of the index.
@@ -319,240 +327,7 @@ impl Shared {
     }
 }
 
-/// The state of a range read that scans the index in chunks.
-struct RangeScan<'a> {
-    request: &'a Range,
-    revision: i64,
-    /// The range in which rows are still to be read.
-    rest: Option<ScanRange>,
-    /// The range in which keys are only to be counted.
-    to_count: Option<ScanRange>,
-    rows_to_fetch: usize,
-    count: usize,
-    kvs: Vec<Bytes>,
-    /// The number of rows in `kvs` that are complete: value loaded and filters applied.
-    completed: usize,
-    /// Positions in `kvs` whose values have to be read from the backend, with their revisions.
-    unloaded: Vec<(usize, Revision)>,
-    /// True if rows beyond the limit were dropped.
-    has_more: bool,
-    /// The size of the rows found so far.
-    found_bytes: usize,
-    /// The size with which rows count that have to be read from the backend.
-    unloaded_row_bytes: usize,
-    /// The size from which on rows are measured and dropped.
-    max_bytes: usize,
-    /// The size of the complete rows in `kvs`, if `max_bytes` is set.
-    kept_bytes: usize,
-    /// The rows that were measured and dropped.
-    dropped: MeasuredRows,
-}
-
-/// The number and size of rows that are not in memory.
-#[derive(Debug, Clone, Copy, Default)]
-struct MeasuredRows {
-    count: usize,
-    /// Their size as fields of a `RangeResponse`.
-    bytes: usize,
-}
-
-impl MeasuredRows {
-    fn add(&mut self, kv: &Bytes) {
-        self.count += 1;
-        self.bytes += field_len(kv.len());
-    }
-}
-
-impl<'a> RangeScan<'a> {
-    fn new(request: &'a Range, revision: i64) -> Self {
-        let needs_scan = !matches!(request.keys, KeyRange::Single(_)) && !request.keys.is_empty();
-        let range = needs_scan.then(|| ScanRange::from(&request.keys));
-        let (rest, to_count) = if request.count_only { (None, range) } else { (range, None) };
-        let rows_to_fetch = request.rows_to_fetch();
-        Self {
-            request,
-            revision,
-            rest,
-            to_count,
-            rows_to_fetch,
-            count: 0,
-            kvs: Vec::new(),
-            completed: 0,
-            unloaded: Vec::new(),
-            has_more: false,
-            found_bytes: 0,
-            unloaded_row_bytes: 0,
-            max_bytes: usize::MAX,
-            kept_bytes: 0,
-            dropped: MeasuredRows::default(),
-        }
-    }
-
-    /// Handles a range that consists of one key.
-    fn read_single_key(&mut self, index: &Index, key: &[u8]) {
-        let Some(entry) = index.get(key) else { return };
-        if self.request.count_only {
-            self.count = usize::from(entry.is_live_at(self.revision));
-        } else {
-            self.add_row(entry);
-        }
-    }
-
-    /// Scans the next chunk of the index. Returns true when the scan is complete.
-    fn step(&mut self, index: &Index) -> bool {
-        if let Some(range) = self.rest.take() {
-            self.collect_rows(index, range, usize::MAX);
-        }
-        if self.rest.is_none()
-            && let Some(range) = self.to_count.take()
-        {
-            let counted = index.count(&range, self.revision, SCAN_CHUNK);
-            self.count += counted.count;
-            self.to_count = counted.rest;
-        }
-        self.rest.is_none() && self.to_count.is_none()
-    }
-
-    /// Adds the rows of up to 1000 keys, and stops when the rows found so far reach `max_bytes`.
-    fn collect_rows(&mut self, index: &Index, range: ScanRange, max_bytes: usize) {
-        let mut remaining = SCAN_CHUNK;
-        let revision = self.revision;
-        let flow = index.visit(&range, revision, &mut |entry| {
-            self.add_row(entry);
-            remaining -= 1;
-            let is_full = self.found_bytes >= max_bytes
-                || (self.max_bytes < usize::MAX && self.unloaded.len() >= MAX_UNLOADED_ROWS);
-            if remaining > 0 && self.rows_to_fetch > 0 && !is_full {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(entry.shared_key())
-            }
-        });
-        if let ControlFlow::Break(last) = flow {
-            let rest = Some(range.after(last));
-            if self.rows_to_fetch > 0 { self.rest = rest } else { self.to_count = rest }
-        }
-    }
-
-    fn add_row(&mut self, entry: &KeyEntry) {
-        let kv = match entry.at(self.revision) {
-            StateAt::Absent => return,
-            StateAt::Cached(kv) => kv.clone(),
-            StateAt::ValueEvicted(without_value, _) if self.request.needs_no_values() => {
-                without_value.clone()
-            }
-            StateAt::ValueEvicted(_, revision) | StateAt::Historical(revision) => {
-                self.unloaded.push((self.kvs.len(), revision));
-                self.found_bytes += self.unloaded_row_bytes;
-                Bytes::new()
-            }
-        };
-        self.found_bytes += kv.len();
-        self.kvs.push(kv);
-        self.count += 1;
-        self.rows_to_fetch -= 1;
-    }
-
-    /// Reads missing values from the backend and applies the filters. The lock of the index is not
-    /// held.
-    fn load_values(&mut self, backend: &Backend) -> Result<(), Error> {
-        if !self.unloaded.is_empty() {
-            let revisions: Vec<Revision> = self.unloaded.iter().map(|(_, at)| *at).collect();
-            let records = backend.records(&revisions)?;
-            for ((row, _), record) in self.unloaded.drain(..).zip(records) {
-                KvFields::parse(&record)?;
-                self.kvs[row] = record;
-            }
-        }
-        if self.request.has_filters() {
-            let mut row = 0;
-            self.kvs.retain(|kv| {
-                row += 1;
-                row <= self.completed || self.request.matches_filters(&fields(kv))
-            });
-        }
-        if self.request.needs_no_values() {
-            self.kvs[self.completed..].iter_mut().for_each(strip_value);
-        }
-        if self.max_bytes < usize::MAX {
-            self.drop_rows_beyond_max_bytes();
-        }
-        self.completed = self.kvs.len();
-        self.drop_rows_beyond_limit();
-        Ok(())
-    }
-
-    /// Measures the new rows, and keeps those that begin before `max_bytes`.
-    fn drop_rows_beyond_max_bytes(&mut self) {
-        let limit = self.request.limit();
-        let mut kept = self.completed;
-        for kv in &self.kvs[self.completed..] {
-            if self.kept_bytes < self.max_bytes {
-                self.kept_bytes += kv.len();
-                kept += 1;
-            } else if kept + self.dropped.count < limit {
-                self.dropped.add(kv);
-            } else {
-                self.has_more = true;
-            }
-        }
-        self.kvs.truncate(kept);
-    }
-
-    /// Limits the memory of a sorted read: rows that already sort after the limit cannot be in the
-    /// result.
-    fn drop_rows_beyond_limit(&mut self) {
-        let limit = self.request.limit();
-        if self.request.sort_target_and_direction().is_some()
-            && self.kvs.len() / 4 > limit.max(SCAN_CHUNK)
-        {
-            self.sort();
-            self.kvs.truncate(limit);
-            self.has_more = true;
-            self.completed = self.kvs.len();
-        }
-    }
-
-    fn sort(&mut self) {
-        let Some((target, descend)) = self.request.sort_target_and_direction() else { return };
-        let kvs = &mut self.kvs;
-        match target {
-            SortTarget::Key => sort_by(kvs, descend, |kv| kv.slice_ref(fields(kv).key)),
-            SortTarget::Version => sort_by(kvs, descend, |kv| fields(kv).version),
-            SortTarget::Create => sort_by(kvs, descend, |kv| fields(kv).create_revision),
-            SortTarget::Mod => sort_by(kvs, descend, |kv| fields(kv).mod_revision),
-            SortTarget::Value => sort_by(kvs, descend, |kv| kv.slice_ref(fields(kv).value)),
-        }
-    }
-
-    fn finish(mut self, current: i64) -> RangeResult {
-        self.sort();
-        let limit = self.request.limit();
-        let more = self.has_more || self.kvs.len() > limit;
-        self.kvs.truncate(limit);
-        if self.request.keys_only && !self.request.needs_no_values() {
-            self.kvs.iter_mut().for_each(strip_value);
-        }
-        RangeResult { kvs: self.kvs, count: self.count as i64, more, revision: current }
-    }
-}
-
-/// Sorts stably: rows with equal sort keys stay in key order, even if the sort is descending.
-fn sort_by<K: Ord>(kvs: &mut [Bytes], descend: bool, sort_key: impl Fn(&Bytes) -> K) {
-    match descend {
-        true => kvs.sort_by_cached_key(|kv| Reverse(sort_key(kv))),
-        false => kvs.sort_by_cached_key(sort_key),
-    }
-}
-
 /// All rows were parsed successfully when they were read.
 fn fields(kv: &Bytes) -> KvFields<'_> {
     KvFields::parse(kv).unwrap_or_default()
-}
-
-fn strip_value(kv: &mut Bytes) {
-    let parsed = fields(kv);
-    if !parsed.value.is_empty() {
-        *kv = KvFields { value: &[], ..parsed }.encode();
-    }
 }

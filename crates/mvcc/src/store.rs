@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::compact::CompactJob;
 use crate::hash::HashKv;
 use crate::index::Index;
-use crate::read::OpenRanges;
+use crate::read::{OpenRanges, ReadAheadBudget};
 use crate::{Backend, Error, PartialIndex, Reader, Writer, restore};
 
 /// A part of the work of opening a store.
@@ -25,6 +25,9 @@ pub struct Options {
     /// The memory for decoded records that are not in the index yet, while a db file arrives or is
     /// opened. Less of it makes that slower.
     pub open_buffer_bytes: usize,
+    /// The memory in which all lists together load rows of the db file ahead. Less of it makes them
+    /// read more pages.
+    pub read_ahead_bytes: usize,
     /// Runs independent tasks, and returns when all are done. The caller can run them at the same
     /// time.
     pub run_tasks: fn(Vec<Task<'_>>),
@@ -35,6 +38,8 @@ impl Options {
     pub const COMPACTION_SCAN_BYTES: u64 = 1 << 30;
     /// The default of [`Options::open_buffer_bytes`].
     pub const OPEN_BUFFER_BYTES: usize = 256 << 20;
+    /// The default of [`Options::read_ahead_bytes`].
+    pub const READ_AHEAD_BYTES: usize = 32 << 20;
 
     /// Returns options for a store that keeps no values in memory.
     pub fn without_values() -> Self {
@@ -49,6 +54,7 @@ impl Default for Options {
             value_budget_bytes: 512 << 20,
             compaction_scan_bytes: Self::COMPACTION_SCAN_BYTES,
             open_buffer_bytes: Self::OPEN_BUFFER_BYTES,
+            read_ahead_bytes: Self::READ_AHEAD_BYTES,
             run_tasks,
         }
     }
@@ -88,6 +94,7 @@ impl Store {
             backend,
             compaction_scan_bytes: options.compaction_scan_bytes,
             pins: Mutex::default(),
+            read_ahead_budget: ReadAheadBudget::new(options.read_ahead_bytes),
             open_ranges: OpenRanges::default(),
             hashes: Mutex::default(),
             compactions: Mutex::default(),
@@ -115,6 +122,7 @@ pub(crate) struct Shared {
     /// Revisions read without holding the lock of the index, with the number of such reads.
     pins: Mutex<BTreeMap<i64, usize>>,
     /// Large ranges that clients are receiving. Each has a pin.
+    pub(crate) read_ahead_budget: ReadAheadBudget,
     pub(crate) open_ranges: OpenRanges,
     /// Hashes computed by compactions, ascending by revision.
     hashes: Mutex<VecDeque<HashKv>>,

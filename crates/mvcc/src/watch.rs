@@ -35,7 +35,7 @@
 //!
 //! Files in reading order: `create`, `batch`, `hub`, `registry`, `inbox`, `stream`,
 //! `history_reader`, `progress`; then `history`, `chunk_cache`, `watch_range`, `watcher_index`,
-//! `interval_tree`, `event_ring`, `watched_keys`.
+//! `event_ring`, `watched_keys`.
 
 mod batch;
 mod chunk_cache;
@@ -45,7 +45,6 @@ mod history;
 mod history_reader;
 mod hub;
 mod inbox;
-mod interval_tree;
 mod progress;
 mod registry;
 mod stream;

@@ -49,6 +49,7 @@ mod generated_json;
 /// The package `grpc.health.v1`.
 #[path = "generated/grpc.health.v1.rs"]
 pub mod health;
+pub mod interval_tree;
 pub mod json;
 pub mod key_range;
 #[path = "generated/leasepb.rs"]

@@ -31,6 +31,7 @@ pub(super) fn body<H: GatewayHost>(
         let buffer = parts.part_buffer();
         // On another thread, since a client that reads quickly would keep this one busy.
         let encoded = host.encode_blocking(move || {
+            parts.read_ahead()?;
             let part =
                 parts.encode_part_with(buffer, |row, out| encode_row(row_schema, &row, out))?;
             Ok(part.map(|part| (part, parts)))

@@ -43,6 +43,8 @@ pub(super) enum CallState {
     Compressing(BoxFuture<Result<(Bytes, bool), Status>>),
     /// The rest of a large reply is encoded while the client receives it.
     SendingReply(Box<ReplyParts>),
+    /// Another thread loads the next rows of that reply.
+    ReadingAhead(BoxFuture<Result<Box<ReplyParts>, Status>>),
     /// The handler of a stream is running. The flow control window gets bytes back after the
     /// handler has read them.
     Stream {

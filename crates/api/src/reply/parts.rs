@@ -20,7 +20,7 @@ const LAST_ROW_BYTES: usize = 16 << 10;
 pub(crate) const PLACEHOLDER_ROW: &[u8] = b"\x20\x01";
 
 /// The rest of a large reply.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ReplyParts {
     /// Fields and rows alternate. The first piece and the last are fields.
     pieces: VecDeque<Piece>,
@@ -52,6 +52,10 @@ pub(crate) struct Row<'a> {
 }
 
 impl Rows {
+    fn wants_read_ahead(&mut self) -> bool {
+        self.remaining.as_deref_mut().is_some_and(RemainingRows::reserve_read_ahead)
+    }
+
     fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.loaded.len() == 0
             && let Some(remaining) = &mut self.remaining
@@ -101,6 +105,27 @@ impl ReplyParts {
         }
     }
 
+    /// Returns whether [`ReplyParts::read_ahead`] is due.
+    pub(crate) fn wants_read_ahead(&mut self) -> bool {
+        let Some(Piece::Rows(rows)) = self.pieces.front_mut() else { return false };
+        rows.wants_read_ahead()
+    }
+
+    /// Loads many rows at once, if that is due. It takes too long for a thread that serves clients.
+    pub(crate) fn read_ahead(&mut self) -> Result<(), Status> {
+        if let Some(Piece::Rows(Rows { remaining: Some(rows), .. })) = self.pieces.front_mut() {
+            rows.read_ahead().map_err(pintle_node::Error::from)?;
+        }
+        Ok(())
+    }
+
+    /// Runs [`ReplyParts::read_ahead`] on a blocking thread.
+    pub(crate) async fn read_ahead_elsewhere(mut self: Box<Self>) -> Result<Box<Self>, Status> {
+        let reading = pintle_node::spawn_blocking(move || self.read_ahead().map(|()| self));
+        // The task only fails when the runtime shuts down.
+        reading.await.unwrap_or(Err(crate::error::STOPPED))
+    }
+
     /// Encodes the next part in protobuf. Returns `None` at the end.
     pub(crate) fn encode_part(&mut self) -> Result<Option<Bytes>, Status> {
         self.encode_part_with(self.part_buffer(), encode_row)
@@ -145,7 +170,9 @@ impl ReplyParts {
                     while let Some(row) = rows.next()? {
                         let is_first = !std::mem::replace(&mut rows.has_begun, true);
                         encode(Row { field: rows.field, is_first, encoded: &row }, out)?;
-                        if out.len() >= max_bytes {
+                        // Between two parts, a list can read ahead.
+                        let may_pause = rows.loaded.len() == 0 && max_bytes < usize::MAX;
+                        if out.len() >= max_bytes || (may_pause && rows.wants_read_ahead()) {
                             return Ok(());
                         }
                     }

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::kv::{KvFields, canonical_key, canonical_key_bytes};
+use super::older_changes::{OlderChanges, PutFields};
+use crate::kv::{KvFields, canonical_key, canonical_key_bytes, field_len};
 use crate::{Revision, Usage};
 
 /// The value of a shorter encoding is never evicted, because that would save hardly any memory.
@@ -42,7 +43,7 @@ impl Change {
         u64::from(self.size_and_flags >> FLAG_BITS)
     }
 
-    fn history_size(self) -> u64 {
+    pub(super) fn history_size(self) -> u64 {
         self.size() + Usage::VERSION_BYTES
     }
 
@@ -52,6 +53,10 @@ impl Change {
 
     pub(crate) const fn revision(self) -> Revision {
         Revision::new(self.main, self.sub as i64)
+    }
+
+    pub(super) fn is_before(self, other: Self) -> bool {
+        self.revision() < other.revision()
     }
 
     pub(crate) const fn is_tombstone(self) -> bool {
@@ -72,26 +77,67 @@ pub(crate) struct KeyEntry {
     older: Option<Box<OlderChanges>>,
 }
 
-/// The changes before the newest one, in ascending order.
-#[derive(Debug, Default)]
-struct OlderChanges {
-    changes: Vec<Change>,
-    /// The sum of their sizes.
-    bytes: u64,
-}
-
-/// The state of a key at a revision.
-#[derive(Debug)]
+/// The state of a key at a revision at which it existed.
+#[derive(Debug, Clone, Copy)]
 pub(crate) enum StateAt<'a> {
-    /// The key did not exist.
-    Absent,
     /// The current state; the complete encoded `KeyValue` is in memory.
     Cached(&'a Bytes),
     /// The current state; its value has to be read from the db file. The encoding lacks only the
     /// value.
-    ValueEvicted(&'a Bytes, Revision),
-    /// An older state, which has to be read from the db file.
-    Historical(Revision),
+    ValueEvicted(&'a Bytes, Change),
+    /// An older state, whose value has to be read from the db file.
+    Historical(&'a KeyEntry, Change),
+}
+
+impl<'a> StateAt<'a> {
+    /// Returns all fields. The value is empty if it is not in memory.
+    pub(crate) fn fields(self) -> KvFields<'a> {
+        match self {
+            Self::Cached(kv) | Self::ValueEvicted(kv, _) => parse(kv),
+            Self::Historical(entry, change) => {
+                let older = entry.older.as_ref().expect("the change is an older one");
+                let PutFields { create_revision, version, lease } =
+                    older.fields_of(change, || entry.put_fields());
+                let (key, mod_revision) = (entry.key(), change.main);
+                KvFields { key, create_revision, mod_revision, version, value: &[], lease }
+            }
+        }
+    }
+
+    /// Returns the revision of the record with the value, if that is not in memory.
+    pub(crate) fn record(self) -> Option<Revision> {
+        match self {
+            Self::Cached(_) => None,
+            Self::ValueEvicted(_, change) | Self::Historical(_, change) => Some(change.revision()),
+        }
+    }
+
+    /// Returns the encoded `KeyValue` without its value.
+    pub(crate) fn without_value(self) -> Bytes {
+        match self {
+            Self::ValueEvicted(kv, _) => kv.clone(),
+            _ => KvFields { value: &[], ..self.fields() }.encode(),
+        }
+    }
+
+    /// Returns the length of the encoded `KeyValue`, with or without its value.
+    pub(crate) fn encoded_len(self, with_value: bool) -> usize {
+        if let (Self::Cached(kv), true) = (self, with_value) {
+            return kv.len();
+        }
+        let fields = KvFields { value: &[], ..self.fields() };
+        let value_len = match self {
+            Self::ValueEvicted(_, change) | Self::Historical(_, change) if with_value => {
+                (change.size() as usize).saturating_sub(fields.key.len())
+            }
+            _ => 0,
+        };
+        fields.encoded_len() + if value_len == 0 { 0 } else { field_len(value_len) }
+    }
+}
+
+fn parse(kv: &[u8]) -> KvFields<'_> {
+    KvFields::parse(kv).expect("the index has valid KeyValues")
 }
 
 impl KeyEntry {
@@ -128,7 +174,7 @@ impl KeyEntry {
     }
 
     pub(crate) fn usage(&self) -> Usage {
-        let (size, older) = (self.change.size(), self.older.as_ref().map_or(0, |it| it.bytes));
+        let (size, older) = (self.change.size(), self.older.as_ref().map_or(0, |it| it.bytes()));
         match self.is_live() {
             true => Usage { keys: 1, bytes: size, history_bytes: older },
             false => Usage { keys: 0, bytes: 0, history_bytes: older + self.change.history_size() },
@@ -167,16 +213,25 @@ impl KeyEntry {
             change.revision() > self.change.revision(),
             "changes of a key must be in ascending order"
         );
-        self.add_older(self.change);
-        self.newest = newest;
-        self.change = change;
+        let previous = std::mem::replace(self, Self::new(newest, change));
+        let (change, put) = (previous.change, previous.put_fields());
+        self.older = previous.older;
+        self.add_older(change, put);
     }
 
-    fn add_older(&mut self, mut change: Change) {
+    /// Returns the fields of the newest change, unless that is a tombstone.
+    fn put_fields(&self) -> Option<PutFields> {
+        self.is_live().then(|| PutFields::of(parse(&self.newest)))
+    }
+
+    fn add_older(&mut self, mut change: Change, put: Option<PutFields>) {
         change.size_and_flags &= !VALUE_EVICTED;
-        let older = self.older.get_or_insert_default();
-        older.bytes += change.history_size();
-        older.changes.push(change);
+        let newest = self.put_fields();
+        self.older.get_or_insert_default().push(change, put, newest);
+    }
+
+    fn older_changes(&self) -> &[Change] {
+        self.older.as_ref().map_or(&[], |older| older.changes())
     }
 
     /// Adds the one change of another entry of this key, which is left with the older of the two
@@ -188,13 +243,17 @@ impl KeyEntry {
             std::mem::swap(&mut self.newest, &mut other.newest);
             std::mem::swap(&mut self.change, &mut other.change);
         }
-        self.add_older(other.change);
+        self.add_older(other.change, other.put_fields());
+        if self.older.as_ref().is_some_and(|older| older.is_fragmented()) {
+            self.sort_changes();
+        }
         is_newer
     }
 
     pub(super) fn sort_changes(&mut self) {
-        if let Some(older) = &mut self.older {
-            older.changes.sort_unstable_by_key(|change| change.revision());
+        if let Some(mut older) = self.older.take() {
+            older.sort(self.put_fields());
+            self.older = Some(older);
         }
     }
 
@@ -227,7 +286,7 @@ impl KeyEntry {
     /// Drops the value from memory. It can be read from the db file.
     pub(super) fn evict_value(&mut self) {
         if self.cached_value_bytes() > 0 {
-            let fields = KvFields::parse(&self.newest).expect("the index has valid KeyValues");
+            let fields = parse(&self.newest);
             self.newest = KvFields { value: &[], ..fields }.encode();
             self.change.size_and_flags |= VALUE_EVICTED;
         }
@@ -245,14 +304,14 @@ impl KeyEntry {
         if self.change.main <= revision {
             return Some(self.change);
         }
-        let older = &self.older.as_ref()?.changes;
+        let older = self.older_changes();
         let after = older.partition_point(|change| change.main <= revision);
         after.checked_sub(1).map(|at| older[at])
     }
 
     /// Returns the changes from a main revision on, in ascending order.
     pub(crate) fn changes_from(&self, main: i64) -> impl Iterator<Item = Change> {
-        let older = self.older.as_ref().map_or(&[][..], |older| &older.changes);
+        let older = self.older_changes();
         let first = older.partition_point(|change| change.main < main);
         let newest = (self.change.main >= main).then_some(self.change);
         older[first..].iter().copied().chain(newest)
@@ -260,22 +319,19 @@ impl KeyEntry {
 
     /// Returns true if the key was deleted in exactly this main revision.
     pub(crate) fn was_deleted_in(&self, main: i64) -> bool {
-        let older = self.older.as_ref().map_or(&[][..], |older| &older.changes);
+        let older = self.older_changes();
         let first = older.partition_point(|change| change.main < main);
         let mut changes = older[first..].iter().chain([&self.change]);
         changes.any(|change| change.main == main && change.is_tombstone())
     }
 
-    pub(crate) fn at(&self, revision: i64) -> StateAt<'_> {
-        match self.change_at(revision) {
-            None => StateAt::Absent,
-            Some(change) if change.is_tombstone() => StateAt::Absent,
-            Some(change) if change != self.change => StateAt::Historical(change.revision()),
-            Some(change) if self.is_value_evicted() => {
-                StateAt::ValueEvicted(&self.newest, change.revision())
-            }
-            Some(_) => StateAt::Cached(&self.newest),
-        }
+    /// Returns the state at a revision, or `None` if the key did not exist then.
+    pub(crate) fn at(&self, revision: i64) -> Option<StateAt<'_>> {
+        Some(match self.change_at(revision).filter(|change| !change.is_tombstone())? {
+            change if change != self.change => StateAt::Historical(self, change),
+            change if self.is_value_evicted() => StateAt::ValueEvicted(&self.newest, change),
+            _ => StateAt::Cached(&self.newest),
+        })
     }
 
     pub(crate) fn is_live_at(&self, revision: i64) -> bool {
@@ -297,7 +353,7 @@ impl KeyEntry {
     /// entry can be removed.
     pub(super) fn compact(&mut self, revision: i64) -> bool {
         if let Some(older) = &mut self.older {
-            let changes = &mut older.changes;
+            let changes = older.changes();
             let mut keep_from = changes.partition_point(|change| change.main <= revision);
             // The newest change up to the revision remains visible, unless it is a tombstone.
             if self.change.main > revision && keep_from > 0 {
@@ -309,11 +365,9 @@ impl KeyEntry {
             if visible.main == revision && !visible.is_tombstone() {
                 keep_from = changes.partition_point(|change| change.main < revision);
             }
-            older.bytes -= changes.drain(..keep_from).map(Change::history_size).sum::<u64>();
-            match changes.len() {
-                0 => self.older = None,
-                len if len < changes.capacity() / 4 => changes.shrink_to(len * 2),
-                _ => {}
+            match keep_from == changes.len() {
+                true => self.older = None,
+                false => older.drop_first(keep_from),
             }
         }
         self.older.is_some() || self.is_live() || self.change.main > revision
@@ -349,8 +403,7 @@ mod tests {
     }
 
     fn mains(entry: &KeyEntry) -> Vec<i64> {
-        let older = entry.older.iter().flat_map(|older| older.changes.iter());
-        older.chain([&entry.change]).map(|change| change.main).collect()
+        entry.changes_from(0).map(Change::main).collect()
     }
 
     #[test]
@@ -361,11 +414,48 @@ mod tests {
     #[test]
     fn returns_the_state_at_each_revision() {
         let entry = entry(&[put(2, 0), put(4, 1), tombstone(6, 0), put(8, 0)]);
-        assert!(matches!(entry.at(1), StateAt::Absent));
-        assert!(matches!(entry.at(3), StateAt::Historical(r) if r == Revision::new(2, 0)));
-        assert!(matches!(entry.at(4), StateAt::Historical(r) if r == Revision::new(4, 1)));
-        assert!(matches!(entry.at(6), StateAt::Absent));
-        assert!(matches!(entry.at(9), StateAt::Cached(_)));
+        assert!(entry.at(1).is_none());
+        assert_eq!(entry.at(3).and_then(StateAt::record), Some(Revision::new(2, 0)));
+        assert_eq!(entry.at(4).and_then(StateAt::record), Some(Revision::new(4, 1)));
+        assert!(entry.at(6).is_none());
+        assert!(matches!(entry.at(9), Some(StateAt::Cached(_))));
+    }
+
+    #[test]
+    fn knows_all_fields_of_older_puts_in_whatever_order_they_come() {
+        for seed in 0..200 {
+            let mut random = pintle_env::Random::new(seed);
+            let (mut fields, mut changes) = (KvFields { key: b"k", ..KvFields::default() }, vec![]);
+            for main in 2..100 {
+                if fields.version > 0 && random.chance(1, 20) {
+                    fields.version = 0;
+                    changes.push(tombstone(main, 0));
+                    continue;
+                }
+                let create_revision =
+                    if fields.version == 0 { main } else { fields.create_revision };
+                let lease =
+                    if random.chance(1, 10) { random.below(3) as i64 } else { fields.lease };
+                let (version, mod_revision) = (fields.version + 1, main);
+                fields = KvFields { create_revision, mod_revision, version, lease, ..fields };
+                changes.push((fields.encode(), Change::new(Revision::new(main, 0), false, 1)));
+            }
+            let mut shuffled = changes.clone();
+            shuffled.sort_by_cached_key(|it| it.1.main as u64 + random.below(1 + seed));
+            let mut restored = entry(&shuffled[..1]);
+            for (kv, change) in &shuffled[1..] {
+                restored.merge(&mut KeyEntry::new(kv.clone(), *change));
+            }
+            restored.sort_changes();
+            let compacted = random.below(99) as i64;
+            for mut entry in [entry(&changes), restored] {
+                entry.compact(compacted);
+                for (kv, change) in changes.iter().filter(|it| it.1.main >= compacted) {
+                    let found = entry.at(change.main).map(StateAt::without_value);
+                    assert_eq!(found.as_ref(), (!change.is_tombstone()).then_some(kv), "{seed}");
+                }
+            }
+        }
     }
 
     #[test]
@@ -381,7 +471,7 @@ mod tests {
     #[test]
     fn the_last_change_of_a_transaction_is_visible() {
         let entry = entry(&[put(2, 0), tombstone(3, 0), put(3, 1)]);
-        assert!(matches!(entry.at(3), StateAt::Cached(_)));
+        assert!(matches!(entry.at(3), Some(StateAt::Cached(_))));
         assert!(entry.was_deleted_in(3));
         assert!(!entry.was_deleted_in(2));
     }
@@ -392,16 +482,16 @@ mod tests {
         assert!(entry.cached_value_bytes() > 0);
         entry.evict_value();
         assert_eq!(entry.cached_value_bytes(), 0);
-        let StateAt::ValueEvicted(stub, revision) = entry.at(2) else {
+        let Some(StateAt::ValueEvicted(stub, change)) = entry.at(2) else {
             panic!("the value is not evicted")
         };
-        assert_eq!(revision, Revision::new(2, 0));
+        assert_eq!(change.revision(), Revision::new(2, 0));
         let fields = KvFields::parse(stub).expect("a valid KeyValue");
         assert_eq!((fields.key, fields.version, fields.value), (&b"k"[..], 1, &b""[..]));
         let (newest, change) = put(3, 0);
         entry.add_change(newest, change);
         assert!(!entry.is_value_evicted());
-        assert!(matches!(entry.at(2), StateAt::Historical(_)));
+        assert!(matches!(entry.at(2), Some(StateAt::Historical(..))));
     }
 
     #[test]

@@ -57,14 +57,14 @@ fn rows(index: &Index, range: &KeyRange, revision: i64, chunk: usize) -> Vec<(Ve
         let mut left = chunk;
         let _ = index.visit(&part, revision, &mut |entry| {
             match entry.at(revision) {
-                StateAt::Absent => return ControlFlow::Continue(()),
-                StateAt::Cached(encoded) => {
+                None => return ControlFlow::Continue(()),
+                Some(StateAt::Cached(encoded)) => {
                     let fields = KvFields::parse(encoded).expect("a valid KeyValue");
                     assert_eq!(fields.value, value_of(fields.mod_revision));
                     rows.push((fields.key.to_vec(), fields.mod_revision));
                 }
-                StateAt::ValueEvicted(_, at) | StateAt::Historical(at) => {
-                    rows.push((entry.key().to_vec(), at.main));
+                Some(StateAt::ValueEvicted(_, at) | StateAt::Historical(_, at)) => {
+                    rows.push((entry.key().to_vec(), at.main()));
                 }
             }
             left -= 1;
@@ -333,7 +333,10 @@ fn large_values_are_cached_only_while_the_cache_is_small() {
     }
     assert_eq!(index.cached_value_bytes() >> 20, 32);
     let at = |key: &[u8]| index.get(key).expect("the key was written").at(101);
-    assert!(matches!(at(&100_i64.to_be_bytes()), StateAt::ValueEvicted(..)));
+    assert!(matches!(at(&100_i64.to_be_bytes()), Some(StateAt::ValueEvicted(..))));
     write(&mut index, b"small", 101, false);
-    assert!(matches!(index.get(b"small").map(|entry| entry.at(101)), Some(StateAt::Cached(_))));
+    assert!(matches!(
+        index.get(b"small").and_then(|entry| entry.at(101)),
+        Some(StateAt::Cached(_))
+    ));
 }

@@ -8,6 +8,13 @@ use super::key_entry::{Change, KeyEntry};
 use super::tree::{Child, Inner, LEAF_GROWTH, Leaf, Node, count_slashes};
 use crate::{KeyRange, Usage};
 
+/// The order of a scan or of a sort.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Ascending,
+    Descending,
+}
+
 /// A key range, or what remains of it when a scan continues.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ScanRange {
@@ -56,6 +63,14 @@ impl ScanRange {
         Self { start: key, after_start: true, end }
     }
 
+    /// Returns the part of a range of several keys that a scan visits after `key`.
+    pub(crate) fn beyond(&self, key: Bytes, direction: Direction) -> Self {
+        match direction {
+            Direction::Ascending => self.after(key),
+            Direction::Descending => Self { end: End::Before(key), ..self.clone() },
+        }
+    }
+
     pub(super) fn bounds(&self) -> Bounds<'_> {
         let end = match &self.end {
             End::Single => unreachable!("single keys are not scanned"),
@@ -86,7 +101,7 @@ impl Bounds<'_> {
     }
 
     /// Returns the children that can contain keys of the range, each with its bounds.
-    fn children(self, inner: &Inner) -> impl Iterator<Item = (Self, &Child)> {
+    fn children(self, inner: &Inner) -> impl DoubleEndedIterator<Item = (Self, &Child)> {
         let first = self.start.map_or(0, |(start, _)| inner.child_of(start));
         let last = self.end.map_or(inner.children.len() - 1, |end| inner.last_child_before(end));
         (first..=last).map(move |at| {
@@ -97,22 +112,34 @@ impl Bounds<'_> {
     }
 }
 
-/// Passes the entries of the range to `visitor`, in key order, until it breaks. Subtrees in which
+/// Passes the entries of the range to `visitor`, in a direction, until it breaks. Subtrees in which
 /// no key existed at the revision may be skipped.
 pub(super) fn visit<B>(
     child: &Child,
     bounds: Bounds<'_>,
     revision: i64,
+    direction: Direction,
     visitor: &mut impl FnMut(&KeyEntry) -> ControlFlow<B>,
 ) -> ControlFlow<B> {
     if child.summary.live == 0 && child.summary.last_create_or_delete <= revision {
         return ControlFlow::Continue(());
     }
     match &child.node {
-        Node::Leaf(leaf) => bounds.entries(leaf).iter().try_for_each(visitor),
-        Node::Inner(inner) => bounds
-            .children(inner)
-            .try_for_each(|(bounds, child)| visit(child, bounds, revision, visitor)),
+        Node::Leaf(leaf) => try_each(bounds.entries(leaf).iter(), direction, visitor),
+        Node::Inner(inner) => try_each(bounds.children(inner), direction, |(bounds, child)| {
+            visit(child, bounds, revision, direction, visitor)
+        }),
+    }
+}
+
+fn try_each<T, B>(
+    mut items: impl DoubleEndedIterator<Item = T>,
+    direction: Direction,
+    visitor: impl FnMut(T) -> ControlFlow<B>,
+) -> ControlFlow<B> {
+    match direction {
+        Direction::Ascending => items.try_for_each(visitor),
+        Direction::Descending => items.rev().try_for_each(visitor),
     }
 }
 

@@ -2,13 +2,12 @@
 
 use std::ops::{Add, ControlFlow};
 
-use super::{Range, Reader, fields};
+use super::{Range, Reader};
 use crate::index::{SCAN_CHUNK, ScanRange, StateAt};
-use crate::{KvFields, Revision};
 
 /// The number of keys from whose sizes that of a longer range is extrapolated.
 const SAMPLE_KEYS: usize = 128;
-/// The assumed size of a row if no sample could be read.
+/// The assumed size of a row if the first keys have none.
 const UNKNOWN_ROW_BYTES: usize = 4 << 10;
 
 /// The rows that a range reads, including those that it drops after sorting or filtering.
@@ -34,59 +33,32 @@ impl Add for RangeSize {
     }
 }
 
-/// The first rows of a range.
-#[derive(Default)]
-struct Sample {
-    /// The rows whose size the index knows.
-    known: RangeSize,
-    unloaded_rows: usize,
-    /// One of the rows that are only in the db file.
-    unloaded: Option<Revision>,
-}
-
-impl Sample {
-    fn add(&mut self, state: StateAt<'_>, without_values: bool) {
-        let (bytes, copied_bytes) = match state {
-            StateAt::Absent => return,
-            StateAt::Cached(kv) if without_values => {
-                let bytes = KvFields { value: &[], ..fields(kv) }.encoded_len();
-                (bytes, bytes)
-            }
-            StateAt::Cached(kv) => (kv.len(), 0),
-            StateAt::ValueEvicted(kv, _) if without_values => (kv.len(), 0),
-            StateAt::ValueEvicted(_, revision) | StateAt::Historical(revision) => {
-                self.unloaded_rows += 1;
-                self.unloaded = Some(revision);
-                return;
-            }
-        };
-        self.known = self.known + RangeSize { rows: 1, bytes, copied_bytes };
-    }
-
-    fn rows(&self) -> usize {
-        self.known.rows + self.unloaded_rows
+impl RangeSize {
+    fn of_row(state: StateAt<'_>, with_value: bool) -> Self {
+        let is_shared = matches!(
+            (state, with_value),
+            (StateAt::Cached(_), true) | (StateAt::ValueEvicted(..), false)
+        );
+        let bytes = state.encoded_len(with_value);
+        Self { rows: 1, bytes, copied_bytes: if is_shared { 0 } else { bytes } }
     }
 }
 
 impl Reader {
-    /// Estimates the size of a range from its first keys and the number of the others. Reads at
-    /// most one record of the db file. A range that cannot be read has the size zero.
+    /// Estimates the size of a range from its first keys and the number of the others. Reads only
+    /// the index. A range that cannot be read has the size zero.
     pub fn estimate_size(&self, request: &Range) -> RangeSize {
         let Some((sample, rows)) = self.sample(request) else { return RangeSize::default() };
-        // The revision is not pinned, so the record may be gone.
-        let record = sample.unloaded.and_then(|at| self.backend().records(&[at]).ok()?.pop());
-        let row_bytes = record.map_or(UNKNOWN_ROW_BYTES, |record| record.len());
-        let unloaded_bytes = row_bytes * sample.unloaded_rows;
-        let extrapolate = |known: usize| match sample.rows() {
+        let extrapolate = |bytes: usize| match sample.rows {
             0 => rows.saturating_mul(UNKNOWN_ROW_BYTES),
-            sampled => (known + unloaded_bytes).saturating_mul(rows) / sampled,
+            sampled => bytes.saturating_mul(rows) / sampled,
         };
-        let RangeSize { bytes, copied_bytes, .. } = sample.known;
+        let RangeSize { bytes, copied_bytes, .. } = sample;
         RangeSize { rows, bytes: extrapolate(bytes), copied_bytes: extrapolate(copied_bytes) }
     }
 
     /// Returns the first rows of a range, and the number of all.
-    fn sample(&self, request: &Range) -> Option<(Sample, usize)> {
+    fn sample(&self, request: &Range) -> Option<(RangeSize, usize)> {
         if request.count_only || request.keys.is_empty() {
             return None;
         }
@@ -94,16 +66,18 @@ impl Reader {
         let current = self.current_revision();
         let revision = self.shared.resolve_revision(request.revision, current).ok()?;
         let (range, wanted) = (ScanRange::from(&request.keys), request.rows_to_fetch());
-        let (mut sample, mut keys) = (Sample::default(), 0);
-        let flow = index.visit(&range, revision, &mut |entry| {
-            sample.add(entry.at(revision), request.needs_no_values());
+        let (mut sample, mut keys) = (RangeSize::default(), 0);
+        let flow = index.visit_in(request.direction(), &range, revision, &mut |entry| {
+            if let Some(state) = entry.at(revision) {
+                sample = sample + RangeSize::of_row(state, !request.needs_no_values());
+            }
             keys += 1;
-            match keys < SAMPLE_KEYS && sample.rows() < wanted {
+            match keys < SAMPLE_KEYS && sample.rows < wanted {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
             }
         });
-        let mut rows = sample.rows();
+        let mut rows = sample.rows;
         if flow.is_break() && rows < wanted {
             // Only the keys of the current revision are counted without visiting them.
             rows = index.count(&range, current, SCAN_CHUNK).count.clamp(rows, wanted);

@@ -9,21 +9,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 
-use super::{MeasuredRows, Range, RangeScan, fields};
+use super::range_scan::{MeasuredRows, RangeScan};
+use super::read_ahead::{MIN_ROW_BYTES, ReadAhead};
+use super::{Range, fields};
 use crate::Error;
 use crate::index::ScanRange;
 use crate::store::Pin;
 
 /// The size of a part, unless a single row is larger.
 const PART_BYTES: usize = 256 << 10;
-/// The smallest assumed size of a row that is not in memory. Rows that are much larger than the
-/// average may follow each other, so this limits their number in a part.
-const MIN_UNLOADED_ROW_BYTES: usize = 4 << 10;
+/// Reading ahead is not worth another thread for less.
+const MIN_READ_AHEAD_BYTES: usize = 2 * PART_BYTES;
 
 /// The rows of a large range that are still to be read, at the revision of the first ones.
 #[derive(Debug)]
 pub struct RemainingRows {
     size: MeasuredRows,
+    /// The next rows, which are loaded already.
+    loaded: VecDeque<Bytes>,
+    read_ahead: Option<ReadAhead>,
+    /// Whether most rows are small and only in the db file.
+    gains_from_read_ahead: bool,
     source: Arc<Mutex<Source>>,
 }
 
@@ -85,20 +91,24 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl RemainingRows {
-    /// Returns the rows that a completed scan has measured and dropped.
-    pub(super) fn after(scan: &RangeScan<'_>, pin: Pin) -> Option<Box<Self>> {
-        let last = scan.kvs.last().filter(|_| scan.dropped.count > 0)?;
-        let last = last.slice_ref(fields(last).key);
+    /// Returns the rows that a completed scan has measured after its `last` one.
+    pub(super) fn after(scan: &RangeScan<'_>, last: &Bytes, pin: Pin) -> Option<Box<Self>> {
+        if scan.measured.count == 0 {
+            return None;
+        }
+        let (last, direction) = (last.slice_ref(fields(last).key), scan.request.direction());
         let pin = Arc::new(pin);
         let source = Arc::new(Mutex::new(Source::Store(Box::new(Cursor {
             request: scan.request.clone(),
             revision: scan.revision,
-            range: Some(ScanRange::from(&scan.request.keys).after(last)),
-            size: scan.dropped,
+            range: Some(ScanRange::from(&scan.request.keys).beyond(last, direction)),
+            size: scan.measured,
             pin: Arc::clone(&pin),
         }))));
         pin.store().open_ranges.add(scan.revision, &source);
-        Some(Box::new(Self { size: scan.dropped, source }))
+        let gains_from_read_ahead = scan.small_rows_in_file > scan.measured.count / 2;
+        let (size, loaded) = (scan.measured, VecDeque::new());
+        Some(Box::new(Self { size, loaded, read_ahead: None, gains_from_read_ahead, source }))
     }
 
     /// Returns the number of rows.
@@ -111,21 +121,55 @@ impl RemainingRows {
         self.size.bytes
     }
 
+    /// Reserves memory for [`read_ahead`](Self::read_ahead). Returns whether that is due.
+    pub fn reserve_read_ahead(&mut self) -> bool {
+        if !self.gains_from_read_ahead || !self.loaded.is_empty() {
+            return false;
+        }
+        if let (None, Source::Store(cursor)) = (&self.read_ahead, &*lock(&self.source)) {
+            let wanted = self.size.bytes.max(self.size.count * MIN_ROW_BYTES);
+            let taken = cursor.pin.store().read_ahead_budget.take(wanted);
+            self.read_ahead = (taken.row_bytes() >= MIN_READ_AHEAD_BYTES).then_some(taken);
+        }
+        self.read_ahead.is_some()
+    }
+
+    /// Loads as many rows as there is memory for, if that is due. It takes long, and makes the
+    /// following parts quick.
+    pub fn read_ahead(&mut self) -> Result<(), Error> {
+        if !self.reserve_read_ahead() {
+            return Ok(());
+        }
+        let reserved = self.read_ahead.as_ref().map_or(0, ReadAhead::row_bytes);
+        let row_bytes = self.size.bytes / self.size.count.max(1);
+        self.load(reserved.div_ceil(row_bytes.max(MIN_ROW_BYTES)) * row_bytes)
+    }
+
+    fn load(&mut self, bytes: usize) -> Result<(), Error> {
+        self.loaded = match &mut *lock(&self.source) {
+            Source::Store(cursor) => cursor.read(bytes)?.into(),
+            Source::Memory(rows) => std::mem::take(rows),
+            Source::Failed(reason) => return Err(Error::Damaged(reason.clone())),
+        };
+        Ok(())
+    }
+
     /// Reads the next rows, about 256 KiB. Returns none at the end.
     pub fn read_part(&mut self) -> Result<Vec<Bytes>, Error> {
-        match &mut *lock(&self.source) {
-            Source::Store(cursor) => cursor.read_part().inspect(|_| self.size = cursor.size),
-            Source::Memory(rows) => {
-                let (mut part, mut read) = (Vec::new(), MeasuredRows::default());
-                while let Some(row) = rows.pop_front_if(|_| read.bytes < PART_BYTES) {
-                    read.add(&row);
-                    part.push(row);
-                }
-                self.size = MeasuredRows { count: rows.len(), bytes: self.size.bytes - read.bytes };
-                Ok(part)
-            }
-            Source::Failed(reason) => Err(Error::Damaged(reason.clone())),
+        if self.loaded.is_empty() {
+            self.load(PART_BYTES)?;
         }
+        let (mut part, mut read) = (Vec::new(), MeasuredRows::default());
+        while let Some(row) = self.loaded.pop_front_if(|_| read.bytes < PART_BYTES) {
+            read.add(row.len());
+            part.push(row);
+        }
+        self.size.count -= read.count;
+        self.size.bytes -= read.bytes;
+        if self.loaded.is_empty() {
+            (self.loaded, self.read_ahead) = (VecDeque::new(), None);
+        }
+        Ok(part)
     }
 }
 
@@ -133,30 +177,27 @@ impl Cursor {
     fn read_all(mut self) -> Result<VecDeque<Bytes>, Error> {
         let mut rows = VecDeque::with_capacity(self.size.count);
         while self.size.count > 0 {
-            rows.extend(self.read_part()?);
+            rows.extend(self.read(PART_BYTES)?);
         }
         Ok(rows)
     }
 
-    fn read_part(&mut self) -> Result<Vec<Bytes>, Error> {
+    /// Reads at least one row, and at most about `bytes`.
+    fn read(&mut self, bytes: usize) -> Result<Vec<Bytes>, Error> {
         if self.size.count == 0 {
             return Ok(Vec::new());
         }
         let store = self.pin.store();
-        let mut scan = RangeScan::new(&self.request, self.revision);
-        scan.rows_to_fetch = self.size.count;
-        let average = self.size.bytes / self.size.count;
-        scan.unloaded_row_bytes = average.max(MIN_UNLOADED_ROW_BYTES);
+        let request = Range { limit: self.size.count as i64, ..self.request.clone() };
+        let mut scan = RangeScan::new(&request, self.revision);
         scan.rest = self.range.take();
-        // Keys that did not exist at the revision may have filled the chunk.
-        while scan.kvs.is_empty()
-            && let Some(range) = scan.rest.take()
-        {
-            scan.collect_rows(&store.index(), range, PART_BYTES);
-            scan.load_values(&store.backend)?;
+        // A part ends with the first chunk of the index that has any rows at the revision.
+        let enough_bytes = if bytes > PART_BYTES { bytes } else { 1 };
+        while scan.row_bytes < enough_bytes && scan.rest.is_some() {
+            scan.collect_rows(&store.index(), bytes);
         }
-        let RangeScan { kvs, rest, .. } = scan;
-        self.range = rest;
+        let kvs = scan.finish(&store.backend, self.revision)?.kvs;
+        self.range = scan.rest;
         self.subtract(&kvs)?;
         Ok(kvs)
     }
@@ -164,7 +205,7 @@ impl Cursor {
     /// Removes rows from the size, which callers have announced to the client.
     fn subtract(&mut self, kvs: &[Bytes]) -> Result<(), Error> {
         let mut read = MeasuredRows::default();
-        kvs.iter().for_each(|kv| read.add(kv));
+        kvs.iter().for_each(|kv| read.add(kv.len()));
         let count = self.size.count.checked_sub(read.count);
         let bytes = self.size.bytes.checked_sub(read.bytes);
         match (count, bytes) {

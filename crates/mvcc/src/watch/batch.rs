@@ -1,5 +1,6 @@
 //! Responses that a stream returns to its caller, with events that are already encoded.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -60,15 +61,21 @@ pub struct WatchEvent<'a> {
 /// Selects the events of a shared list that one watcher receives.
 #[derive(Debug, Clone)]
 pub(super) enum Selection {
-    All,
+    /// Events that follow each other.
+    Span(Range<u32>),
     /// The events at these ascending positions. Watchers of the same keys share the positions.
     Some(Arc<[u32]>),
 }
 
 impl Selection {
-    /// Selects the events at `positions` of a list with `len` events.
-    pub(super) fn new(positions: &[u32], len: usize) -> Self {
-        if positions.len() == len { Self::All } else { Self::Some(Arc::from(positions)) }
+    /// Selects the events at ascending positions.
+    pub(super) fn new(positions: &[u32]) -> Self {
+        match (positions.first(), positions.last()) {
+            (Some(first), Some(last)) if (last - first) as usize + 1 == positions.len() => {
+                Self::Span(*first..last + 1)
+            }
+            _ => Self::Some(Arc::from(positions)),
+        }
     }
 }
 
@@ -84,7 +91,7 @@ impl WatchEvents {
     #[expect(clippy::len_without_is_empty, reason = "a batch has at least one event")]
     pub fn len(&self) -> usize {
         match &self.selection {
-            Selection::All => self.events.len(),
+            Selection::Span(span) => span.len(),
             Selection::Some(positions) => positions.len(),
         }
     }
@@ -93,7 +100,7 @@ impl WatchEvents {
     pub fn iter(&self) -> impl Iterator<Item = WatchEvent<'_>> {
         (0..self.len()).map(|at| {
             let event = match &self.selection {
-                Selection::All => &self.events[at],
+                Selection::Span(span) => &self.events[span.start as usize + at],
                 Selection::Some(positions) => &self.events[positions[at] as usize],
             };
             let has_prev_kv = self.prev_kv_after.is_some_and(|after| event.revision.main > after);

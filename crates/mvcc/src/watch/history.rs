@@ -55,6 +55,11 @@ pub trait History: Send + Sync + 'static {
     /// not exist then or the revision is compacted. Fails if the store cannot be read.
     fn kv_at(&self, key: &[u8], main: i64) -> Result<Option<Bytes>, HistoryError>;
 
+    /// Returns [`History::kv_at`] for many keys, each with its revision.
+    fn kvs_at(&self, wanted: &[(&[u8], i64)]) -> Result<Vec<Option<Bytes>>, HistoryError> {
+        wanted.iter().map(|(key, main)| self.kv_at(key, *main)).collect()
+    }
+
     /// Like [`History::kv_at`], but also returns `None` instead of waiting for the disk or failing.
     fn cached_kv_at(&self, _key: &[u8], _main: i64) -> Option<Bytes> {
         None

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
+use pintle_proto::interval_tree::to_u32;
 
 use super::batch::{EventList, Selection};
 use super::chunk_cache::{ChunkCache, HistoryChunk};
 use super::event_ring::memory_size;
 use super::hub::{Shared, StoreHandle};
-use super::interval_tree::to_u32;
 use super::registry::{CatchUpPart, SelectedEvents, UnsyncedWatcher, Watcher};
 use super::watch_range::WatchRange;
 use super::watcher_index::WatcherIndex;
@@ -140,15 +140,23 @@ impl HistoryReader {
         let share = hub.catch_up_share();
         let changes = self.store.history.history_of_range(&range, from, share)?;
         let Some(KeyChanges { mut events, last_revision }) = changes else { return Ok(None) };
-        let last_revision = last_revision.min(self.published);
+        let mut last_revision = last_revision.min(self.published);
         events.truncate(events.partition_point(|event| event.revision.main <= last_revision));
-        if unsynced.watcher.prev_kv {
-            events
-                .iter_mut()
-                .try_for_each(|event| load_prev_kv(self.store.history.as_ref(), event))?;
+        let (batch_bytes, mut loaded_bytes) = (hub.options.batch_bytes, 0);
+        let first_revision = events.first().map(|event| event.revision.main);
+        for event in events.iter_mut().take_while(|_| unsynced.watcher.prev_kv) {
+            if loaded_bytes > batch_bytes {
+                if Some(event.revision.main) == first_revision {
+                    return Ok(None);
+                }
+                last_revision = event.revision.main - 1;
+                break;
+            }
+            load_prev_kv(self.store.history.as_ref(), event)?;
+            loaded_bytes += memory_size(std::slice::from_ref(event));
         }
+        events.truncate(events.partition_point(|event| event.revision.main <= last_revision));
         // A scan reads a large revision once for all watchers.
-        let batch_bytes = hub.options.batch_bytes;
         if share < batch_bytes && memory_size(&events) > batch_bytes {
             return Ok(None);
         }
@@ -317,13 +325,17 @@ impl HistoryReader {
     ) -> Result<(), HistoryError> {
         let wanted = groups.iter().filter(|group| group.prev_kv).flat_map(|group| &group.positions);
         let missing = |at: &&u32| chunk.events[**at as usize].prev_kv == EventPrevKv::InHistory;
-        let missing: Vec<u32> = wanted.filter(missing).copied().collect();
+        let mut missing: Vec<u32> = wanted.filter(missing).copied().collect();
         if missing.is_empty() {
             return Ok(());
         }
         let mut events = chunk.events.to_vec();
-        for at in missing {
-            load_prev_kv(self.store.history.as_ref(), &mut events[at as usize])?;
+        missing.sort_unstable();
+        missing.dedup();
+        let wanted = missing.iter().map(|at| &events[*at as usize]);
+        let wanted = Vec::from_iter(wanted.map(|event| (&event.key[..], event.revision.main - 1)));
+        for (at, kv) in missing.into_iter().zip(self.store.history.kvs_at(&wanted)?) {
+            events[at as usize].prev_kv = kv.map_or(EventPrevKv::None, EventPrevKv::Encoded);
         }
         *chunk = HistoryChunk::new(chunk.first_revision, chunk.last_revision, events);
         self.cache.insert(chunk.clone());
@@ -346,15 +358,14 @@ fn select_events(chunk: &HistoryChunk, positions: &[u32]) -> Option<SelectedEven
     }
     let count = to_u32(positions.len());
     if positions.len() * MAX_EVENTS_PER_COPY > chunk.events.len() {
-        let (list, selection) =
-            (Arc::clone(&chunk.events), Selection::new(positions, chunk.events.len()));
+        let (list, selection) = (Arc::clone(&chunk.events), Selection::new(positions));
         return Some(SelectedEvents { list, selection, count, bytes: chunk.bytes });
     }
     // A few events must not keep the whole chunk in memory until a slow client has received them.
     let list: EventList =
         positions.iter().map(|at| copy_event(&chunk.events[*at as usize])).collect();
     let bytes = memory_size(&list);
-    Some(SelectedEvents { list, selection: Selection::All, count, bytes })
+    Some(SelectedEvents { list, selection: Selection::Span(0..count), count, bytes })
 }
 
 /// Copies an event, so that it does not share memory with others in the db file.

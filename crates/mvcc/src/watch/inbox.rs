@@ -25,8 +25,9 @@ pub(super) struct QueuedResponse {
 
 #[derive(Debug)]
 pub(super) enum QueuedContent {
-    /// Events and the watcher's selection. Without a selection the stream makes it.
-    Events(EventList, Option<Selection>),
+    /// Events and the watcher's selection. A span with more than the matched events also has
+    /// those of other keys, which the stream leaves out.
+    Events(EventList, Selection),
     Progress,
     Compacted,
 }
@@ -80,17 +81,18 @@ impl Inbox {
 impl InboxState {
     /// Adds a response if there is room; an empty inbox accepts any size. `bytes` is the size of
     /// its list of events. If several watchers of the stream receive the same list one after
-    /// another, it counts once.
+    /// another, it counts once and all get it. Otherwise each would have to read it again.
     pub(super) fn push(
         &mut self,
         item: QueuedResponse,
         bytes: usize,
         limits: InboxLimits,
     ) -> PushResult {
-        let bytes = if self.ends_with(&item.content) { 0 } else { bytes };
+        let is_same_list = self.ends_with(&item.content);
+        let bytes = if is_same_list { 0 } else { bytes };
         let full =
             self.items.len() >= limits.items || self.bytes.saturating_add(bytes) > limits.bytes;
-        if full && !self.items.is_empty() {
+        if full && !is_same_list && !self.items.is_empty() {
             return PushResult::Refused;
         }
         self.bytes += bytes;

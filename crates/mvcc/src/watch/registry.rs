@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
+use pintle_proto::interval_tree::to_u32;
 
 use super::batch::{EventList, Selection};
 use super::event_ring::{EventRing, memory_size};
@@ -84,6 +85,10 @@ struct RegisteredWatcher {
 struct Match {
     slot: u32,
     events: u32,
+    /// The positions of the first and of the last matching event. A deletion lists its keys in
+    /// their order, so there are usually no others between them.
+    first: u32,
+    last: u32,
     needs_prev_kv: bool,
 }
 
@@ -139,7 +144,7 @@ impl Delivery<'_> {
             serial: watcher.serial,
             revision,
             matched: count,
-            content: QueuedContent::Events(list, Some(selection)),
+            content: QueuedContent::Events(list, selection),
         };
         let mut inbox = watcher.inbox.lock();
         let pushed = inbox.push(item, bytes, self.limits);
@@ -206,7 +211,7 @@ impl Registry {
     ) -> WatcherHandle {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.watchers.push(None);
-            super::interval_tree::to_u32(self.watchers.len() - 1)
+            to_u32(self.watchers.len() - 1)
         });
         let handle = WatcherHandle { slot, serial: watcher.serial };
         let group = if next > self.published {
@@ -314,7 +319,7 @@ impl Registry {
     fn find_matches(&mut self, revision: i64, events: &[Event]) {
         let Self { index, watchers, matches, .. } = self;
         matches.clear();
-        for event in events {
+        for (at, event) in (0..).zip(events) {
             index.visit(&event.key, |slot| {
                 let Some(entry) = &mut watchers[slot as usize] else { return };
                 let watcher = &entry.watcher;
@@ -325,12 +330,13 @@ impl Registry {
                 if entry.matched_revision == revision {
                     let found = &mut matches[entry.matched_at as usize];
                     found.events += 1;
+                    found.last = at;
                     found.needs_prev_kv |= needs_prev_kv;
                     return;
                 }
                 entry.matched_revision = revision;
-                entry.matched_at = super::interval_tree::to_u32(matches.len());
-                matches.push(Match { slot, events: 1, needs_prev_kv });
+                entry.matched_at = to_u32(matches.len());
+                matches.push(Match { slot, events: 1, first: at, last: at, needs_prev_kv });
             });
         }
     }
@@ -345,7 +351,7 @@ impl Registry {
         let matches = std::mem::take(&mut self.matches);
         delivery.wakers.reserve(matches.len());
         let mut pending = 0;
-        for Match { slot, events: matched, needs_prev_kv } in &matches {
+        for Match { slot, events: matched, first, last, needs_prev_kv } in &matches {
             let Some(RegisteredWatcher { watcher, .. }) = &self.watchers[*slot as usize] else {
                 continue;
             };
@@ -357,7 +363,8 @@ impl Registry {
                 delivery.counters.slow.add(1);
                 continue;
             }
-            let content = QueuedContent::Events(Arc::clone(events), None);
+            let content =
+                QueuedContent::Events(Arc::clone(events), Selection::Span(*first..last + 1));
             let item = QueuedResponse { watch_id, serial, revision, matched: *matched, content };
             let mut inbox = watcher.inbox.lock();
             let accepted = inbox.push(item, bytes, delivery.limits) != PushResult::Refused;
@@ -385,10 +392,7 @@ impl Registry {
         for slot in 0..self.watchers.len() {
             let Some(entry) = &self.watchers[slot] else { continue };
             let next = entry.next.max(first_unseen);
-            let handle = WatcherHandle {
-                slot: super::interval_tree::to_u32(slot),
-                serial: entry.watcher.serial,
-            };
+            let handle = WatcherHandle { slot: to_u32(slot), serial: entry.watcher.serial };
             if matches!(entry.group, Group::Synced { .. }) {
                 self.move_to_group(handle, Group::IndexLookup, next);
                 counters.slow.add(1);
@@ -606,15 +610,15 @@ fn find_missed(watcher: &Watcher, recent: &EventList) -> MissedEvents {
         if watcher.needs_prev_kv(event) {
             return MissedEvents::Unread;
         }
-        positions.push(super::interval_tree::to_u32(at));
+        positions.push(to_u32(at));
     }
     if positions.is_empty() {
         return MissedEvents::Nothing;
     }
     MissedEvents::Events(SelectedEvents {
         list: Arc::clone(recent),
-        selection: Selection::new(&positions, recent.len()),
-        count: super::interval_tree::to_u32(positions.len()),
+        selection: Selection::new(&positions),
+        count: to_u32(positions.len()),
         bytes: memory_size(recent),
     })
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use super::batch::{EventList, Selection, WatchBatch, WatchContent, WatchEvents};
+use super::batch::{Selection, WatchBatch, WatchContent, WatchEvents};
 use super::create::{WatchCancelled, WatchCreate, WatchCreateError, WatchCreated};
 use super::hub::{Shared, StoreHandle};
 use super::inbox::{Inbox, QueuedContent, QueuedResponse};
@@ -196,7 +196,7 @@ impl WatchStream {
 
     /// Converts a queued response. Returns `None` if its watcher no longer exists.
     fn build_batch(&mut self, item: QueuedResponse) -> Option<WatchBatch> {
-        let QueuedResponse { watch_id, serial, revision, content, .. } = item;
+        let QueuedResponse { watch_id, serial, revision, content, matched } = item;
         if watch_id == super::progress::STREAM_PROGRESS_ID
             && matches!(content, QueuedContent::Progress)
         {
@@ -218,8 +218,13 @@ impl WatchStream {
         let content = match content {
             QueuedContent::Events(events, selection) => {
                 entry.progress_due = entry.progress_due.map(|_| false);
-                let selection =
-                    selection.unwrap_or_else(|| select_for_watcher(&entry.watcher, &events));
+                let selection = match selection {
+                    Selection::Span(span) if span.len() > matched as usize => {
+                        let wanted = span.filter(|at| entry.watcher.wants(&events[*at as usize]));
+                        Selection::new(&Vec::from_iter(wanted))
+                    }
+                    exact => exact,
+                };
                 let compacted = || self.store.history.compact_revision();
                 let prev_kv_after = entry.watcher.prev_kv.then(compacted);
                 WatchContent::Events(WatchEvents::new(events, selection, prev_kv_after))
@@ -242,12 +247,6 @@ impl WatchStream {
     }
 }
 
-fn select_for_watcher(watcher: &Watcher, events: &EventList) -> Selection {
-    let wanted = events.iter().enumerate().filter(|(_, event)| watcher.wants(event));
-    let positions: Vec<u32> = wanted.map(|(at, _)| super::interval_tree::to_u32(at)).collect();
-    Selection::new(&positions, events.len())
-}
-
 impl Drop for WatchStream {
     fn drop(&mut self) {
         while let Some((watch_id, _)) = self.watchers.first_key_value() {
@@ -259,5 +258,39 @@ impl Drop for WatchStream {
         self.pause();
         self.hub.counters.pending_events.sub(received_events + queued_events);
         self.hub.counters.streams.sub(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+    use crate::{Backend, KeyRange, Options, Store, WatchOptions};
+
+    #[test]
+    fn a_watcher_looks_only_at_its_own_events_of_a_large_deletion() {
+        let disk = Arc::new(pintle_env::SimDisk::new(1));
+        let backend = Backend::open(disk, "/db".as_ref(), Default::default()).expect("it opens");
+        let mut store = Store::open(backend, Options::default()).expect("it is empty");
+        let mut txn = store.writer.txn();
+        (0..1000).for_each(|number| drop(txn.put(format!("{number:03}").as_bytes(), b"", 0)));
+        txn.finish();
+        let hub = Hub::new(Arc::new(store.reader.clone()), WatchOptions::default());
+        let mut stream = hub.open_stream();
+        for (key, range_end) in [("500", ""), ("100", "110")] {
+            let (key, range_end) = (key.into(), range_end.into());
+            stream.create(WatchCreate { key, range_end, ..Default::default() }).expect("a range");
+        }
+        let mut txn = store.writer.txn();
+        txn.delete_range(&KeyRange::all());
+        let deletion = txn.finish();
+        hub.publish(deletion.revision, deletion.events);
+        stream.inbox.lock().take(&mut stream.received, &mut stream.waiting, Waker::noop());
+        let spans = stream.received.iter().map(|item| match &item.content {
+            QueuedContent::Events(_, Selection::Span(span)) => span.clone(),
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(Vec::from_iter(spans), [100..110, 500..501]);
     }
 }

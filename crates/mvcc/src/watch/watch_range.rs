@@ -1,34 +1,9 @@
 //! The keys of a watcher: a single key or a half-open interval.
 
 use bytes::Bytes;
+use pintle_proto::interval_tree::{End, KeyInterval};
 
 use crate::KeyRange;
-
-/// The end of an interval. The variants are in ascending order: an open end is after all others.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum End {
-    /// The interval ends before this key.
-    Before(Bytes),
-    /// The interval has no end.
-    Open,
-}
-
-impl End {
-    /// Returns true if `key` is before this end.
-    pub(super) fn is_after(&self, key: &[u8]) -> bool {
-        match self {
-            Self::Before(end) => key < end.as_ref(),
-            Self::Open => true,
-        }
-    }
-}
-
-/// The keys from `start` to `end`. Intervals are ordered by start, then by end.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct KeyInterval {
-    pub(super) start: Bytes,
-    pub(super) end: End,
-}
 
 /// The keys of one watcher.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use pintle_proto::interval_tree::{IntervalTree, to_u32};
 
-use super::interval_tree::{IntervalTree, to_u32};
 use super::watch_range::WatchRange;
 
 /// A map from watched ranges to values.

@@ -11,3 +11,4 @@ mod range_size;
 mod remaining_rows;
 mod store;
 mod usage;
+mod work;

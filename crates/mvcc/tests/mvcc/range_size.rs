@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use pintle_env::SimDisk;
-use pintle_mvcc::{KeyRange, Range, RangeSize, SortOrder};
+use pintle_mvcc::{KeyRange, Range, RangeSize, SortTarget};
 
 use crate::helpers::{all, flush, open};
 
@@ -28,8 +28,8 @@ fn the_estimate_is_close_to_what_a_range_reads() {
             let is_copied = (value_budget_bytes == 0) != range.keys_only;
             assert_eq!(size.copied_bytes, if is_copied { size.bytes } else { 0 }, "{range:?}");
         }
-        let last = Range { limit: 1, order: SortOrder::Descend, ..all() };
-        assert_eq!(store.reader.estimate_size(&last).rows, 500, "all rows are sorted");
+        let oldest = Range { limit: 1, target: SortTarget::Create, ..all() };
+        assert_eq!(store.reader.estimate_size(&oldest).rows, 500, "all rows are sorted");
         for unread in [Range { count_only: true, ..all() }, Range { revision: 9, ..all() }] {
             assert_eq!(store.reader.estimate_size(&unread), RangeSize::default());
         }

@@ -52,6 +52,7 @@ fn parts_contain_the_same_rows_as_a_whole_read() {
             all(),
             Range { revision: old, ..all() },
             Range { limit: 200, ..all() },
+            Range { limit: 200, revision: old, order: pintle_mvcc::SortOrder::Descend, ..all() },
             Range { limit: 10_000, keys_only: true, ..all() },
             Range::of(KeyRange::Between("050".into(), "250".into())),
         ];
@@ -87,9 +88,9 @@ fn keys_that_were_created_later_do_not_end_a_read() {
 fn sorted_and_filtered_ranges_are_read_at_once() {
     let mut store = open(&SimDisk::new(1), usize::MAX);
     put_each(&mut store, &["a", "b", "c"]);
-    let descending = Range { order: pintle_mvcc::SortOrder::Descend, ..all() };
+    let sorted = Range { target: pintle_mvcc::SortTarget::Mod, ..all() };
     let filtered = Range { min_mod_revision: 3, ..all() };
-    for range in [descending, filtered, Range { count_only: true, ..all() }] {
+    for range in [sorted, filtered, Range { count_only: true, ..all() }] {
         let (first, remaining) = store.reader.range_up_to(&range, 1).unwrap();
         assert!(remaining.is_none());
         assert_eq!(first, store.reader.range(&range).unwrap());

@@ -235,7 +235,7 @@ fn estimates_the_rows_of_a_range() {
     put_each(&mut store, &names.iter().map(String::as_str).collect::<Vec<_>>());
     let ahead = |range: &Range| store.reader.estimate_rows(range, 2000);
     let from = |key: &'static str| Range::of(KeyRange::From(Bytes::from_static(key.as_bytes())));
-    let sorted = |limit| Range { limit, order: SortOrder::Descend, ..from("k") };
+    let sorted = |limit| Range { limit, target: SortTarget::Mod, ..from("k") };
     assert!(ahead(&from("k")) > 2000);
     assert_eq!(ahead(&from("k2900")), 100);
     assert_eq!(ahead(&Range { limit: 10, ..from("k") }), 11);

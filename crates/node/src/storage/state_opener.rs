@@ -58,7 +58,8 @@ impl StateOpener {
                 store: pintle_mvcc::Options {
                     value_budget_bytes: options.value_budget_bytes,
                     compaction_scan_bytes,
-                    open_buffer_bytes: open_buffer_bytes(),
+                    open_buffer_bytes: share(16, pintle_mvcc::Options::OPEN_BUFFER_BYTES),
+                    read_ahead_bytes: share(64, pintle_mvcc::Options::READ_AHEAD_BYTES),
                     run_tasks,
                 },
                 v2_history_len: options.v2_history_len,
@@ -113,10 +114,10 @@ impl StateOpener {
     }
 }
 
-/// Returns the memory for records on their way into an index: at most 1/16 of the limit.
-fn open_buffer_bytes() -> usize {
+/// Returns a fraction of the memory limit, but at most `max_bytes`.
+fn share(divisor: u64, max_bytes: usize) -> usize {
     static LIMIT: LazyLock<Option<u64>> = LazyLock::new(pintle_env::memory_limit);
-    (LIMIT.unwrap_or(u64::MAX) / 16).min(pintle_mvcc::Options::OPEN_BUFFER_BYTES as u64) as usize
+    (LIMIT.unwrap_or(u64::MAX) / divisor).min(max_bytes as u64) as usize
 }
 
 /// Runs tasks on several threads. Each thread takes the next task when it is done with one.

@@ -135,7 +135,10 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
                 }
                 self.poll_call(key);
             }
-            CallState::Unary(_) | CallState::Compressing(_) | CallState::SendingReply(_) => {
+            CallState::Unary(_)
+            | CallState::Compressing(_)
+            | CallState::SendingReply(_)
+            | CallState::ReadingAhead(_) => {
                 self.http2.release(key, data.len());
             }
         }
@@ -194,6 +197,17 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
                 Poll::Pending => {}
             },
             CallState::SendingReply(_) => self.send_rest(key),
+            CallState::ReadingAhead(reading) => match poller.poll(reading) {
+                Poll::Ready(Ok(rest)) => {
+                    call.state = CallState::SendingReply(rest);
+                    self.send_rest(key);
+                }
+                Poll::Ready(Err(status)) => {
+                    self.remove_call(key);
+                    self.end_reply(key, &Err(status));
+                }
+                Poll::Pending => {}
+            },
             CallState::Http { answer, upload, head_only } => {
                 let head_only = *head_only;
                 let polled = poller.poll(answer);
@@ -301,6 +315,11 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         while self.http2.has_capacity(key) {
             let Some((call, _)) = self.calls.get(key) else { return };
             let CallState::SendingReply(rest) = &mut call.state else { return };
+            if rest.wants_read_ahead() {
+                let reading = std::mem::take(rest).read_ahead_elsewhere();
+                call.state = CallState::ReadingAhead(Box::pin(reading));
+                return self.poll_call(key);
+            }
             let outcome = match rest.encode_part() {
                 Ok(Some(part)) => {
                     self.http2.data(key, &[], part);

@@ -9,14 +9,52 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-use super::watch_range::{End, KeyInterval};
-
 const NIL: u32 = u32::MAX;
 
+/// The end of an interval. The variants are in ascending order: an open end is after all others.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum End {
+    /// The interval ends before this key.
+    Before(Bytes),
+    /// The interval has no end.
+    Open,
+}
+
+impl End {
+    /// Returns true if `key` is before this end.
+    pub fn is_after(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Before(end) => key < end.as_ref(),
+            Self::Open => true,
+        }
+    }
+}
+
+/// The keys from `start` to `end`. Intervals are ordered by start, then by end.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyInterval {
+    /// The first key.
+    pub start: Bytes,
+    /// The end.
+    pub end: End,
+}
+
+impl KeyInterval {
+    /// Converts `key` and `range_end` of a request. Returns `None` if the range is empty.
+    pub fn of_request(start: Bytes, range_end: Bytes) -> Option<Self> {
+        let end = match &range_end[..] {
+            [] => End::Before([&start[..], &[0]].concat().into()),
+            [0] => End::Open,
+            _ => End::Before(range_end),
+        };
+        end.is_after(&start).then_some(Self { start, end })
+    }
+}
+
 #[derive(Debug)]
-struct Node {
+struct Node<V> {
     interval: KeyInterval,
-    values: Vec<u32>,
+    values: Vec<V>,
     left: u32,
     right: u32,
     height: u8,
@@ -26,21 +64,21 @@ struct Node {
 
 /// A map from key intervals to values.
 #[derive(Debug)]
-pub(super) struct IntervalTree {
-    nodes: Vec<Node>,
+pub struct IntervalTree<V = u32> {
+    nodes: Vec<Node<V>>,
     free: Vec<u32>,
     root: u32,
 }
 
-impl Default for IntervalTree {
+impl<V> Default for IntervalTree<V> {
     fn default() -> Self {
         Self { nodes: Vec::new(), free: Vec::new(), root: NIL }
     }
 }
 
-impl IntervalTree {
+impl<V: Clone> IntervalTree<V> {
     /// Inserts `value` at `interval`. Returns its position among the values of that interval.
-    pub(super) fn insert(&mut self, interval: &KeyInterval, value: u32) -> u32 {
+    pub fn insert(&mut self, interval: &KeyInterval, value: V) -> u32 {
         if let Some(node) = self.find(interval) {
             let values = &mut self.node_mut(node).values;
             values.push(value);
@@ -53,12 +91,12 @@ impl IntervalTree {
 
     /// Removes the value at position `at` of `interval`. The last value of the interval moves to
     /// this position; it is returned if there is one.
-    pub(super) fn remove(&mut self, interval: &KeyInterval, at: u32) -> Option<u32> {
+    pub fn remove(&mut self, interval: &KeyInterval, at: u32) -> Option<V> {
         let node = self.find(interval).expect("removed values were inserted before");
         let values = &mut self.node_mut(node).values;
         values.swap_remove(at as usize);
         if let Some(moved) = values.get(at as usize) {
-            return Some(*moved);
+            return Some(moved.clone());
         }
         if values.is_empty() {
             self.root = self.remove_below(self.root, node);
@@ -69,27 +107,40 @@ impl IntervalTree {
     }
 
     /// Passes every value whose interval contains `key` to `visit`, in the order of the intervals.
-    pub(super) fn stab(&self, key: &[u8], visit: &mut impl FnMut(u32)) {
-        self.stab_below(self.root, key, visit);
+    pub fn stab(&self, key: &[u8], visit: &mut impl FnMut(V)) {
+        self.visit_below(self.root, key, &|start| start <= key, visit);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Passes every value whose interval shares a key with this one to `visit`.
+    pub fn visit_overlapping(&self, interval: &KeyInterval, visit: &mut impl FnMut(V)) {
+        self.visit_below(self.root, &interval.start, &|start| interval.end.is_after(start), visit);
+    }
+
+    /// Returns whether it has no values.
+    pub fn is_empty(&self) -> bool {
         self.root == NIL
     }
 
-    fn stab_below(&self, at: u32, key: &[u8], visit: &mut impl FnMut(u32)) {
-        if at == NIL || !self.furthest_end(at).is_after(key) {
+    /// Visits the intervals that end after the key `first`, and whose start `is_before_end`.
+    fn visit_below(
+        &self,
+        at: u32,
+        first: &[u8],
+        is_before_end: &impl Fn(&[u8]) -> bool,
+        visit: &mut impl FnMut(V),
+    ) {
+        if at == NIL || !self.furthest_end(at).is_after(first) {
             return;
         }
         let node = self.node(at);
-        self.stab_below(node.left, key, visit);
-        if node.interval.start.as_ref() > key {
+        self.visit_below(node.left, first, is_before_end, visit);
+        if !is_before_end(&node.interval.start) {
             return;
         }
-        if node.interval.end.is_after(key) {
-            node.values.iter().for_each(|value| visit(*value));
+        if node.interval.end.is_after(first) {
+            node.values.iter().cloned().for_each(&mut *visit);
         }
-        self.stab_below(node.right, key, visit);
+        self.visit_below(node.right, first, is_before_end, visit);
     }
 
     fn find(&self, interval: &KeyInterval) -> Option<u32> {
@@ -105,7 +156,7 @@ impl IntervalTree {
         None
     }
 
-    fn allocate(&mut self, interval: KeyInterval, value: u32) -> u32 {
+    fn allocate(&mut self, interval: KeyInterval, value: V) -> u32 {
         let reused = self.free.pop();
         let at = reused.unwrap_or(to_u32(self.nodes.len()));
         let node =
@@ -156,10 +207,10 @@ impl IntervalTree {
         if right == NIL {
             return left;
         }
-        let (park_reader, first) = self.take_first(right);
+        let (rest, first) = self.take_first(right);
         let successor = self.node_mut(first);
         successor.left = left;
-        successor.right = park_reader;
+        successor.right = rest;
         self.balance(first)
     }
 
@@ -170,8 +221,8 @@ impl IntervalTree {
         if left == NIL {
             return (self.node(at).right, at);
         }
-        let (park_reader, first) = self.take_first(left);
-        self.node_mut(at).left = park_reader;
+        let (rest, first) = self.take_first(left);
+        self.node_mut(at).left = rest;
         (self.balance(at), first)
     }
 
@@ -194,7 +245,7 @@ impl IntervalTree {
             }
             return self.rotate_left(at);
         }
-        self.refresh_store(at);
+        self.update_summary(at);
         at
     }
 
@@ -203,8 +254,8 @@ impl IntervalTree {
         let middle = self.node(up).left;
         self.node_mut(at).right = middle;
         self.node_mut(up).left = at;
-        self.refresh_store(at);
-        self.refresh_store(up);
+        self.update_summary(at);
+        self.update_summary(up);
         up
     }
 
@@ -213,12 +264,12 @@ impl IntervalTree {
         let middle = self.node(up).right;
         self.node_mut(at).left = middle;
         self.node_mut(up).right = at;
-        self.refresh_store(at);
-        self.refresh_store(up);
+        self.update_summary(at);
+        self.update_summary(up);
         up
     }
 
-    fn refresh_store(&mut self, at: u32) {
+    fn update_summary(&mut self, at: u32) {
         let (left, right) = (self.node(at).left, self.node(at).right);
         let height = self.height(left).max(self.height(right)) + 1;
         let mut furthest = at;
@@ -240,17 +291,17 @@ impl IntervalTree {
         if at == NIL { 0 } else { self.node(at).height }
     }
 
-    fn node(&self, at: u32) -> &Node {
+    fn node(&self, at: u32) -> &Node<V> {
         &self.nodes[at as usize]
     }
 
-    fn node_mut(&mut self, at: u32) -> &mut Node {
+    fn node_mut(&mut self, at: u32) -> &mut Node<V> {
         &mut self.nodes[at as usize]
     }
 }
 
 /// Converts an index to the type stored in the arena.
-pub(super) fn to_u32(index: usize) -> u32 {
+pub fn to_u32(index: usize) -> u32 {
     u32::try_from(index).expect("there are fewer than 2^32 watchers")
 }
 
