@@ -1,9 +1,10 @@
 //! Base64 encoding and decoding, compatible with Go's decoder.
 //!
 //! The crate `base64` rejects line breaks, which Go ignores, and has other positions in its errors,
-//! which the JSON gateway sends to clients.
+//! which the JSON gateway sends to clients. So it decodes only a beginning without either.
 
-const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
 /// The characters for the values 62 and 63.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,31 +17,15 @@ pub enum Alphabet {
 
 /// Encodes bytes with the standard alphabet and padding, and appends the text to `out`.
 pub fn encode(bytes: &[u8], out: &mut Vec<u8>) {
-    let digit = |bits: u32| DIGITS.get((bits & 63) as usize).copied().unwrap_or_default();
-    out.reserve(bytes.len().div_ceil(3) * 4);
-    let (whole, rest) = bytes.as_chunks::<3>();
-    for [a, b, c] in whole {
-        let bits = u32::from(*a) << 16 | u32::from(*b) << 8 | u32::from(*c);
-        out.extend([digit(bits >> 18), digit(bits >> 12), digit(bits >> 6), digit(bits)]);
-    }
-    match rest {
-        [a] => {
-            let bits = u32::from(*a) << 4;
-            out.extend([digit(bits >> 6), digit(bits), b'=', b'=']);
-        }
-        [a, b] => {
-            let bits = u32::from(*a) << 10 | u32::from(*b) << 2;
-            out.extend([digit(bits >> 12), digit(bits >> 6), digit(bits), b'=']);
-        }
-        _ => {}
-    }
+    let start = out.len();
+    out.resize(start + bytes.len().div_ceil(3) * 4, 0);
+    let room = out.get_mut(start..).unwrap_or_default();
+    STANDARD.encode_slice(bytes, room).expect("there is room for the text");
 }
 
 /// Returns bytes in base64, with the standard alphabet and padding.
 pub fn base64_text(bytes: &[u8]) -> String {
-    let mut text = Vec::new();
-    encode(bytes, &mut text);
-    String::from_utf8(text).expect("base64 is ASCII")
+    STANDARD.encode(bytes)
 }
 
 /// Decodes a text and appends the bytes to `out`. Line breaks are ignored. The error is the
@@ -54,7 +39,13 @@ pub fn decode(
     out.reserve(text.len() / 4 * 3 + 3);
     let mut bits = 0;
     let mut digits = 0;
-    let mut rest = text.iter().enumerate();
+    let start = out.len();
+    let beginning = text.get(..text.len().saturating_sub(1) / 4 * 4).unwrap_or_default();
+    let is_plain =
+        alphabet == Alphabet::Standard && STANDARD_NO_PAD.decode_vec(beginning, out).is_ok();
+    let decoded = if is_plain { beginning.len() } else { 0 };
+    out.truncate(start + decoded / 4 * 3);
+    let mut rest = text.iter().enumerate().skip(decoded);
     while let Some((index, byte)) = rest.next() {
         if matches!(byte, b'\r' | b'\n') {
             continue;

@@ -254,7 +254,7 @@ impl Writer<'_> {
     fn text(&mut self, text: &str) {
         self.out.push(b'"');
         let mut rest = text;
-        while let Some(at) = rest.find(|c| self.is_escaped(c)) {
+        while let Some(at) = self.find_escaped(rest) {
             let (plain, special) = rest.split_at_checked(at).unwrap_or((rest, ""));
             self.out.extend_from_slice(plain.as_bytes());
             let mut special = special.chars();
@@ -263,6 +263,17 @@ impl Writer<'_> {
         }
         self.out.extend_from_slice(rest.as_bytes());
         self.out.push(b'"');
+    }
+
+    fn find_escaped(&self, text: &str) -> Option<usize> {
+        // Without a branch for each byte, the processor looks at a whole block at once.
+        let is_plain = |byte: &u8| {
+            matches!(byte, b' '..=b'~') & !matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&')
+        };
+        let blocks = text.as_bytes().as_chunks::<16>().0.iter();
+        let plain = blocks.take_while(|it| it.iter().fold(true, |all, byte| all & is_plain(byte)));
+        let start = plain.count() * 16;
+        Some(start + text.get(start..)?.find(|c| self.is_escaped(c))?)
     }
 
     fn is_escaped(&self, c: char) -> bool {

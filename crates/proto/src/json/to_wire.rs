@@ -190,7 +190,8 @@ fn integer<N: std::str::FromStr>(token: &Token<'_>) -> Option<N> {
 /// Decodes base64 with either alphabet, with or without padding. Returns whether it is valid.
 fn bytes(text: &str, out: &mut Vec<u8>) -> bool {
     let start = out.len();
-    let alphabet = if text.contains(['-', '_']) { Alphabet::Url } else { Alphabet::Standard };
+    let alphabet =
+        if text.contains('-') || text.contains('_') { Alphabet::Url } else { Alphabet::Standard };
     // etcd 3.7 counts line breaks too, and so accepts them only for some lengths.
     let padded = text.trim_end_matches(['\r', '\n']).ends_with('=');
     let good = base64::decode(text.as_bytes(), alphabet, padded, out).is_ok();
