@@ -41,9 +41,9 @@ impl Expiry {
     /// Forgets the nodes below a removed directory.
     pub(crate) fn remove_below(&mut self, path: &str) {
         let (first, end) = limits_below(path);
-        let limits = (Bound::Excluded(&*first), Bound::Excluded(&*end));
-        while let Some(path) = self.by_path.range::<str, _>(limits).next().map(|(path, _)| path) {
-            self.remove(&Arc::clone(path));
+        let limits = [first, end].map(|limit| Bound::Excluded(Arc::<str>::from(limit)));
+        for (path, time) in self.by_path.extract_if(<(_, _)>::from(limits), |_, _| true) {
+            self.by_time.remove(&(time, path));
         }
     }
 

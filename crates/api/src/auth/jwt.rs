@@ -3,6 +3,8 @@
 
 mod keys;
 
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -14,6 +16,10 @@ use self::keys::Keys;
 use super::{AuthError, TokenOptions};
 use crate::error;
 use crate::status::Status;
+
+/// The size of the tokens whose signatures are remembered. When it is reached, all are
+/// forgotten.
+const MAX_VERIFIED_BYTES: usize = 1 << 20;
 
 /// Options of `--auth-token=jwt,...`.
 #[derive(Debug, Clone)]
@@ -42,6 +48,14 @@ pub(super) struct Jwt {
     method: String,
     keys: Keys,
     ttl: Duration,
+    verified: Mutex<VerifiedTokens>,
+}
+
+/// The claims of the tokens with a valid signature. Their times are checked at each call.
+#[derive(Default)]
+struct VerifiedTokens {
+    claims: HashMap<Box<str>, Arc<Value>>,
+    bytes: usize,
 }
 
 impl std::fmt::Debug for Jwt {
@@ -52,7 +66,8 @@ impl std::fmt::Debug for Jwt {
 
 impl Jwt {
     pub(super) fn new(options: JwtOptions) -> Result<Self, AuthError> {
-        Ok(Self { keys: Keys::new(&options)?, method: options.sign_method, ttl: options.ttl })
+        let (keys, verified) = (Keys::new(&options)?, Mutex::default());
+        Ok(Self { keys, method: options.sign_method, ttl: options.ttl, verified })
     }
 
     /// Returns a token for the user. `now` is the time since 1970.
@@ -91,10 +106,25 @@ impl Jwt {
         json(claims)
     }
 
+    /// Like [`Jwt::decode`], but remembers the claims: a signature costs more than most calls.
+    fn decode_once(&self, token: &str) -> Result<Arc<Value>, &'static str> {
+        let verified = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(claims) = verified().claims.get(token) {
+            return Ok(Arc::clone(claims));
+        }
+        let (claims, mut verified) = (Arc::new(self.decode(token)?), verified());
+        if verified.bytes + token.len() > MAX_VERIFIED_BYTES {
+            *verified = VerifiedTokens::default();
+        }
+        verified.bytes += token.len();
+        verified.claims.insert(token.into(), Arc::clone(&claims));
+        Ok(claims)
+    }
+
     /// Returns the user of a valid token. `now` is the time since 1970.
     pub(super) fn verify(&self, token: &str, now: Duration) -> Option<AuthInfo> {
         let log = |error: &&str| tracing::warn!(error, "failed to parse a JWT token");
-        let claims = self.decode(token).inspect_err(log).ok()?;
+        let claims = self.decode_once(token).inspect_err(log).ok()?;
         // As in etcd, the times are optional and have no leeway.
         let now = now.as_secs_f64();
         if !(check_time_claim(&claims, "exp", |expires| now < expires)?

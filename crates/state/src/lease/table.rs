@@ -69,7 +69,10 @@ impl LeaseTable {
     /// Returns copies of the keys of a lease in byte order, the order in which a revoke deletes
     /// them.
     pub(crate) fn keys(&self, id: LeaseId) -> Option<Vec<Bytes>> {
-        self.leases.get(&id).map(|entry| entry.keys.iter().cloned().collect())
+        // One buffer for all, since each clone of a key would miss the CPU's cache several times.
+        let keys = Vec::from_iter(self.leases.get(&id)?.keys.iter().map(|key| &key[..]));
+        let mut all = Bytes::from(keys.concat());
+        Some(keys.iter().map(|key| all.split_to(key.len())).collect())
     }
 
     /// Returns the number of keys of a lease; 0 if it does not exist.

@@ -59,6 +59,20 @@ fn every_method_verifies_what_it_signs() {
 }
 
 #[test]
+fn a_signature_is_verified_once_and_the_memory_for_that_is_bounded() {
+    let mut first = jwt("HS256", "secret", "").expect("the options are valid");
+    let token = first.sign("u", 7, NOW).expect("there is a secret");
+    assert_eq!(first.verify(&token, NOW), user(7));
+    first.keys = jwt("HS256", "other", "").expect("the options are valid").keys;
+    assert_eq!(first.verify(&token, NOW), user(7), "the keys are not used again");
+    for revision in 0..20 {
+        let large = first.sign(&"u".repeat(MAX_VERIFIED_BYTES / 10), revision, NOW);
+        assert!(first.verify(&large.expect("there is a secret"), NOW).is_some());
+    }
+    assert_eq!(first.verify(&token, NOW), None, "the token is forgotten");
+}
+
+#[test]
 fn a_public_key_alone_verifies_and_does_not_sign() {
     for (method, private, public) in
         [("RS256", RSA, RSA_PUBLIC), ("ES256", EC, EC_PUBLIC), ("EdDSA", ED25519, ED25519_PUBLIC)]
