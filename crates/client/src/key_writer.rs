@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _, stream};
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use pintle_proto::etcdserverpb::request_op::Request;
@@ -18,9 +19,8 @@ use tokio::sync::Mutex;
 
 use crate::{ClusterClient, Error};
 
-/// The limits of a batch, well below those of a server: 128 operations and 1.5 MiB.
-const BATCH_KEYS: usize = 32;
-const BATCH_BYTES: usize = 512 << 10;
+/// The number of batches that are written at the same time.
+const CONCURRENT_BATCHES: usize = 4;
 /// The number of further attempts after the loss of a member or of the leader.
 const MAX_RETRIES: u32 = 2;
 /// The codes for a request that is too large, that the user may not make, or whose lease has ended.
@@ -72,22 +72,46 @@ pub struct KeyWriter {
 }
 
 impl KeyWriter {
+    /// The most keys of a batch, which is the default limit of a server.
+    pub const BATCH_KEYS: usize = 128;
+    /// A batch ends with the put that reaches this size.
+    pub const BATCH_BYTES: usize = 256 << 10;
+
     /// Creates a writer. In a dry run, it only compares.
     pub fn new(client: ClusterClient, is_dry_run: bool) -> Self {
         Self { client, is_dry_run, leases: Mutex::default() }
     }
 
-    /// Splits keys into parts that usually fit into a transaction.
-    pub fn batches(mut puts: &[ConditionalPut]) -> impl Iterator<Item = &[ConditionalPut]> {
-        std::iter::from_fn(move || {
+    /// Runs the writes of batches, several at a time. Their results keep their order.
+    pub fn run_batches<T>(
+        writes: impl Iterator<Item = impl Future<Output = T>>,
+    ) -> impl Stream<Item = T> {
+        stream::iter(writes).buffered(CONCURRENT_BATCHES)
+    }
+
+    /// Puts any number of keys, and passes each with its outcome to `report`.
+    pub async fn write_all(
+        &self,
+        puts: &[ConditionalPut],
+        mut report: impl FnMut(&PutRequest, PutOutcome),
+    ) -> Result<(), Error> {
+        let (mut rest, mut writes) = (puts, Vec::new());
+        while !rest.is_empty() {
             let mut bytes = 0;
-            let fitting =
-                puts.iter().take(BATCH_KEYS).take_while(|ConditionalPut { put, .. }| {
-                    bytes += 2 * put.key.len() + put.value.len();
-                    bytes <= BATCH_BYTES
-                });
-            puts.split_off(..fitting.count().max(1))
-        })
+            let fitting = rest.iter().take(Self::BATCH_KEYS).take_while(|it| {
+                let has_room = bytes < Self::BATCH_BYTES;
+                bytes += it.put.key.len() + it.put.value.len();
+                has_room
+            });
+            let (batch, others) = rest.split_at(fitting.count());
+            writes.push(self.write(batch));
+            rest = others;
+        }
+        let (mut results, mut puts) = (Self::run_batches(writes.into_iter()), puts.iter());
+        while let Some(outcomes) = results.next().await {
+            outcomes?.into_iter().zip(&mut puts).for_each(|(outcome, it)| report(&it.put, outcome));
+        }
+        Ok(())
     }
 
     /// Puts a batch, and returns the outcome of each key. A transaction that fails without an

@@ -117,7 +117,7 @@ impl Write for RangeResponse {
             let numbers = revisions.iter().map(i64::to_string).chain([lease]);
             [text(&kv.key), text(&kv.value)].into_iter().chain(numbers).collect()
         };
-        Some(table::render_texts(&header, &self.kvs.iter().map(row).collect::<Vec<_>>(), 2))
+        Some(table::render_texts(&header, &self.kvs, row, 2))
     }
 }
 

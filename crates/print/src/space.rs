@@ -63,7 +63,7 @@ impl Printable for UsageResponse {
     }
 
     fn table(&self, hex: bool) -> Option<String> {
-        Some(table::render_texts(&USAGE_COLUMNS, &usage_rows(self, hex), 1))
+        Some(table::render_texts(&USAGE_COLUMNS, &usage_rows(self, hex), Vec::clone, 1))
     }
 }
 
@@ -132,6 +132,6 @@ impl Printable for QuotasResponse {
 
     fn table(&self, hex: bool) -> Option<String> {
         let rows: Vec<_> = self.quotas.iter().map(|it| quota_row(it, hex)).collect();
-        Some(table::render_texts(&QUOTA_COLUMNS, &rows, 1))
+        Some(table::render_texts(&QUOTA_COLUMNS, &rows, Vec::clone, 1))
     }
 }

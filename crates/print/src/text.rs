@@ -24,12 +24,9 @@ pub(crate) fn readable(bytes: &[u8], others: &[char]) -> String {
 
 /// Returns each byte as `\x` with two hexadecimal digits.
 pub fn hex_text(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len() * 4);
-    for byte in bytes {
-        // Writing to a String cannot fail.
-        let _ = write!(out, "\\x{byte:02x}");
-    }
-    out
+    let digit = |number: u8| b"0123456789abcdef"[usize::from(number)];
+    let escapes = bytes.iter().map(|byte| [b'\\', b'x', digit(byte >> 4), digit(byte & 15)]);
+    String::from_utf8(Vec::from_iter(escapes).into_flattened()).expect("the text is ASCII")
 }
 
 /// Returns an id as a decimal number, or as a hexadecimal one without leading zeros.

@@ -249,7 +249,7 @@ impl Printable for Top<'_> {
         let tables = self.sections(hex).map(|(title, rows)| {
             let cells = |(name, rates): (String, Rates)| [&[name][..], &rates.cells()].concat();
             let rows: Vec<_> = rows.into_iter().map(cells).collect();
-            table::render_texts(&[&[title][..], &COLUMNS].concat(), &rows, 1)
+            table::render_texts(&[&[title][..], &COLUMNS].concat(), &rows, Vec::clone, 1)
         });
         Some(tables.concat())
     }

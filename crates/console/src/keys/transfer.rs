@@ -118,17 +118,16 @@ fn read_request(key: Bytes) -> RangeRequest {
 async fn put_all(client: &ClusterClient, puts: Vec<ConditionalPut>) -> Result<Value, Error> {
     let writer = KeyWriter::new(client.clone(), false);
     let mut skipped = Vec::new();
-    for batch in KeyWriter::batches(&puts) {
-        for (ConditionalPut { put, .. }, outcome) in batch.iter().zip(writer.write(batch).await?) {
-            let reason = match outcome {
-                PutOutcome::Created | PutOutcome::Overwritten | PutOutcome::Unchanged => continue,
-                PutOutcome::Differs => "somebody else has changed it meanwhile",
-                PutOutcome::LeaseEnded => "its lease has ended",
-                PutOutcome::Lock => "it is named like a lock, which only its owner may take",
-                PutOutcome::Refused(error) => &error.message(),
-            };
-            skipped.push(json!({ "key": base64(&put.key), "reason": reason }));
-        }
-    }
+    let report = |put: &PutRequest, outcome| {
+        let reason = match outcome {
+            PutOutcome::Created | PutOutcome::Overwritten | PutOutcome::Unchanged => return,
+            PutOutcome::Differs => "somebody else has changed it meanwhile",
+            PutOutcome::LeaseEnded => "its lease has ended",
+            PutOutcome::Lock => "it is named like a lock, which only its owner may take",
+            PutOutcome::Refused(error) => &error.message(),
+        };
+        skipped.push(json!({ "key": base64(&put.key), "reason": reason }));
+    };
+    writer.write_all(&puts, report).await?;
     Ok(json!({ "written": puts.len() - skipped.len(), "skipped": skipped }))
 }

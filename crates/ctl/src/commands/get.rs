@@ -1,13 +1,12 @@
 use bytes::Bytes;
 use pintle_cli::program::Arguments;
 use pintle_cli::{FlagKind, Flags, did_you_mean, flag};
-use pintle_client::ClusterClient;
 use pintle_print::Format;
 use pintle_print::kv::Values;
 use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use pintle_proto::{key_range, rpc};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Command, KEY_VALUE};
 use crate::{Context, Error};
@@ -61,38 +60,45 @@ pub(super) const COMMAND: Command = Command {
 async fn run(context: &mut Context) -> Result<(), Error> {
     let request = range_request(context.arguments())?;
     let client = context.client().await?;
-    let reply = match context.flags().bool("stream") {
-        false => client.read(&request).await?,
-        true => {
-            let reply = timeout_at(context.deadline(), read_stream(&client, &request)).await;
-            reply.unwrap_or(Err(pintle_client::Error::Timeout))?
+    if !context.flags().bool("stream") {
+        return print(context, &client.read(&request).await?).await;
+    }
+    // The other formats begin with the header, which comes with the last part.
+    let prints_parts = context.style().await?.format == Format::Simple;
+    let (mut deadline, mut reply) = (context.deadline(), RangeResponse::default());
+    let mut stream = within(deadline, client.stream(rpc::RANGE_STREAM)).await?;
+    stream.send_last(&request)?;
+    while let Some(part) = within(deadline, stream.next()).await? {
+        append(&mut reply, part.range_response.unwrap_or_default());
+        if prints_parts {
+            // The time for the output does not count against --command-timeout.
+            let start = Instant::now();
+            print(context, &std::mem::take(&mut reply)).await?;
+            deadline += start.elapsed();
         }
-    };
+    }
+    print(context, &reply).await
+}
+
+async fn within<T>(
+    deadline: Instant,
+    call: impl Future<Output = Result<T, pintle_client::Error>>,
+) -> Result<T, pintle_client::Error> {
+    timeout_at(deadline, call).await.unwrap_or(Err(pintle_client::Error::Timeout))
+}
+
+async fn print(context: &mut Context, reply: &RangeResponse) -> Result<(), Error> {
     let format = context.style().await?.format;
     if context.flags().bool("count-only") && format != Format::Fields {
         return Err(Error::bad_arguments("--count-only is only for `--write-out=fields`"));
     }
     if !context.flags().bool("print-value-only") {
-        return context.print(&reply).await;
+        return context.print(reply).await;
     }
     if format != Format::Simple {
         return Err(Error::bad_arguments("print-value-only is only for `--write-out=simple`"));
     }
-    context.print(&Values(&reply)).await
-}
-
-/// Reads all parts of a streamed reply.
-async fn read_stream(
-    client: &ClusterClient,
-    request: &RangeRequest,
-) -> Result<RangeResponse, pintle_client::Error> {
-    let mut stream = client.stream(rpc::RANGE_STREAM).await?;
-    stream.send_last(request)?;
-    let mut reply = RangeResponse::default();
-    while let Some(part) = stream.next().await? {
-        append(&mut reply, part.range_response.unwrap_or_default());
-    }
-    Ok(reply)
+    context.print(&Values(reply)).await
 }
 
 /// Adds a part of a streamed reply.

@@ -7,8 +7,9 @@
 mod batch;
 mod checked_file;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::StreamExt as _;
 use pintle_cli::{FlagKind, flag};
+use pintle_client::KeyWriter;
 use pintle_print::Format;
 use pintle_print::json::Object;
 use pintle_print::progress::{Progress, Unit};
@@ -20,8 +21,6 @@ use super::export::prefix_flag;
 use super::{Command, KEY_VALUE};
 use crate::key_file::{Encoding, ReadOptions};
 use crate::{Context, Error};
-
-const CONCURRENT_BATCHES: usize = 4;
 
 /// `import`.
 pub(super) const COMMAND: Command = Command {
@@ -80,7 +79,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let options = ReadOptions { encoding, max_request_bytes };
     let mut file = CheckedFile::read(&path, options, Selection { prefix, dest_prefix })?;
     file.notes(leases).into_iter().try_for_each(|note| context.write_error_line(note))?;
-    let writer = pintle_client::KeyWriter::new(client, is_dry_run);
+    let writer = KeyWriter::new(client, is_dry_run);
     let importer = Importer { writer, lease_rule: leases, overwrites, is_dry_run };
     let counts = import_all(context, &importer, &mut file, !is_json).await?;
     context.write(summary(counts, is_dry_run, is_json).as_bytes())?;
@@ -111,9 +110,9 @@ async fn import_all(
     let label = if importer.is_dry_run { "Comparing keys" } else { "Importing keys" };
     let (progress, mut counts) =
         (Progress::new(label, Unit::Items, Some(file.keys)), Counts::default());
-    let batches = stream::iter(std::iter::from_fn(|| file.next_batch().transpose()));
+    let batches = std::iter::from_fn(|| file.next_batch().transpose());
     let mut results =
-        batches.map(async |batch| importer.import(batch?).await).buffered(CONCURRENT_BATCHES);
+        KeyWriter::run_batches(batches.map(async |batch| importer.import(batch?).await));
     while let Some(outcomes) = results.next().await {
         let mut lines = String::new();
         for (key, outcome) in outcomes? {

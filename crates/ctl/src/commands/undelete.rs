@@ -15,7 +15,7 @@ use pintle_print::kubernetes::is_marked_for_deletion;
 use pintle_print::progress::{Progress, Unit};
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::watch_create_request::FilterType;
-use pintle_proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
 use pintle_proto::key_range;
 use pintle_proto::mvccpb::{Event, KeyValue};
 use pintle_utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, OldKeys};
@@ -230,18 +230,16 @@ async fn restore_all(
     let progress = Progress::new(label, Unit::Items, Some(keys.len() as u64));
     let writer = KeyWriter::new(client.clone(), result.is_dry_run);
     let puts: Vec<_> = keys.iter().cloned().map(ConditionalPut::if_missing).collect();
-    for batch in KeyWriter::batches(&puts) {
-        for (ConditionalPut { put, .. }, outcome) in batch.iter().zip(writer.write(batch).await?) {
-            let key = put.key.to_vec();
-            match outcome {
-                PutOutcome::Created | PutOutcome::Overwritten => result.restored.push(key),
-                PutOutcome::Unchanged | PutOutcome::Differs => result.existing += 1,
-                PutOutcome::LeaseEnded => result.without_lease += 1,
-                PutOutcome::Lock => result.locks += 1,
-                PutOutcome::Refused(error) => result.failed.push((key, error.message())),
-            }
+    let report = |put: &PutRequest, outcome| {
+        let key = put.key.to_vec();
+        match outcome {
+            PutOutcome::Created | PutOutcome::Overwritten => result.restored.push(key),
+            PutOutcome::Unchanged | PutOutcome::Differs => result.existing += 1,
+            PutOutcome::LeaseEnded => result.without_lease += 1,
+            PutOutcome::Lock => result.locks += 1,
+            PutOutcome::Refused(error) => result.failed.push((key, error.message())),
         }
-        progress.add(batch.len() as u64);
-    }
-    Ok(())
+        progress.add(1);
+    };
+    Ok(writer.write_all(&puts, report).await?)
 }

@@ -9,6 +9,7 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek as _, Write a
 use std::os::unix::ffi::OsStrExt as _;
 
 use bytes::Bytes;
+use pintle_client::KeyWriter;
 use pintle_print::progress::{Progress, Unit};
 use pintle_print::text::quote;
 use pintle_proto::Message as _;
@@ -17,10 +18,6 @@ use pintle_proto::etcdserverpb::PutRequest;
 use super::batch::LeaseRule;
 use crate::Error;
 use crate::key_file::{self, Item, ReadOptions};
-
-/// The limits of a transaction. A server accepts 128 operations and 1.5 MiB by default.
-const BATCH_KEYS: usize = 128;
-const BATCH_BYTES: u64 = 256 << 10;
 
 const NO_VALUES: &str = "no key has a value, as with `get --keys-only`. If the values are meant \
                          to be empty, make the file with `export`, or give each key \"value\":\"\"";
@@ -170,7 +167,10 @@ impl CheckedFile {
     /// Returns the next keys that fit into a transaction.
     pub(super) fn next_batch(&mut self) -> io::Result<Option<Vec<PutRequest>>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while batch.len() < BATCH_KEYS && bytes < BATCH_BYTES && !self.puts.fill_buf()?.is_empty() {
+        while batch.len() < KeyWriter::BATCH_KEYS
+            && bytes < KeyWriter::BATCH_BYTES as u64
+            && !self.puts.fill_buf()?.is_empty()
+        {
             let mut len = [0; 8];
             self.puts.read_exact(&mut len)?;
             let mut encoded = vec![0; u64::from_be_bytes(len) as usize];

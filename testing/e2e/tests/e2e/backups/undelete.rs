@@ -1,6 +1,7 @@
 //! `ctl undelete`, from a cluster and from a backup.
 
 use pintle_e2e::{CommandOutput, Member};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use super::{Backup, assert_fails, read_keys, wait_for};
 
@@ -133,4 +134,20 @@ fn a_namespace_comes_back_as_it_was_before_kubernetes_marked_it() {
         assert!(output.stderr.contains("revision 6. 1 older bases were not read"), "{output:?}");
         assert_eq!(ok("get --prefix / --print-value-only"), format!("{whole}\nnew\n"));
     }
+}
+
+#[test]
+fn many_keys_come_back_in_transactions_of_128_and_are_listed_in_parts() {
+    let backup = Backup::in_directory();
+    let member = backup.start_member(&["--unsafe-no-fsync"]);
+    let client = pintle_e2e::Client::connect(&member).unwrap();
+    for number in 0..512 {
+        let (key, value) = (format!("a/{number:03}").into(), vec![b'v'; 100].into());
+        client.call(&PutRequest { key, value, ..PutRequest::default() }).unwrap();
+    }
+    let listed = ctl_ok(&backup, &member, "get --prefix a/");
+    ctl_ok(&backup, &member, "del --prefix a/");
+    ctl_ok(&backup, &member, "undelete --prefix a/ --rev=513");
+    assert_eq!(read_keys(&member).0, 514 + 4);
+    assert!(ctl_ok(&backup, &member, "get --prefix a/ --stream") == listed);
 }
