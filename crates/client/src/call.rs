@@ -55,6 +55,11 @@ impl Call {
         }
     }
 
+    /// Removes the size limit for received messages.
+    pub fn allow_any_size(&mut self) {
+        self.max_receive_bytes = usize::MAX;
+    }
+
     /// Lets the call start again if a learner refuses it.
     pub(crate) fn set_retry(&mut self, retry: LearnerRetry) {
         self.retry = Some(Box::new(retry));
@@ -122,7 +127,8 @@ impl Call {
         // Boxed, so that this rare case does not enlarge the future of every call.
         let call = Box::pin(retry.start_call()).await?;
         let frames = std::mem::take(&mut retry.frames);
-        *self = Call { retry: self.retry.take(), ..call };
+        *self =
+            Call { retry: self.retry.take(), max_receive_bytes: self.max_receive_bytes, ..call };
         frames.into_iter().try_for_each(|(frame, last)| self.send_frame(frame, last))
     }
 

@@ -1,3 +1,6 @@
+mod endpoint_handle;
+
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -5,14 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use pintle_net::LocalDialer;
 use pintle_proto::Code;
-use tokio::runtime::Handle;
+use tokio::runtime::{self, Handle};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::call::Call;
 use crate::connection::{Connection, Metadata};
 use crate::endpoint::Endpoint;
 use crate::{ConnectionProblems, DialOptions, Error};
+pub use endpoint_handle::EndpointHandle;
 
 /// The first and the longest delay before reconnecting to an endpoint that failed.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
@@ -21,8 +25,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// The number of attempts for a repeatable call, as in etcd's client.
 const MAX_ATTEMPTS: usize = 100;
-/// The error message of a member without a leader. Each endpoint is asked only once then.
-const NO_LEADER: &str = "etcdserver: no leader";
 
 /// Options of a [`Channel`].
 #[derive(Debug, Clone)]
@@ -57,9 +59,9 @@ pub enum RetryPolicy {
     NonRepeatable,
 }
 
-/// Makes concurrent calls to a cluster, with one connection per endpoint. Calls are distributed
-/// round-robin over the reachable endpoints. If none is reachable, calls wait until one is or until
-/// the caller gives up.
+/// Makes concurrent calls to a cluster, with one connection per endpoint, and further ones at a
+/// server's limit of streams. Calls are distributed round-robin over the reachable endpoints. If
+/// none is reachable, calls wait until one is or until the caller gives up.
 #[derive(Debug, Clone)]
 pub struct Channel {
     inner: Arc<Inner>,
@@ -82,6 +84,8 @@ struct Inner {
 pub(crate) enum Policy {
     /// Connections run on this runtime, independent of the callers' runtimes.
     RoundRobin(Handle),
+    /// See [`Channel::with_connections_per_runtime`]. This runtime has the first ones.
+    RoundRobinPerRuntime(Handle),
     /// See [`crate::ClusterClient::pick_first`].
     PickFirst,
     /// See [`crate::ClusterClient::with_one_connection`].
@@ -92,6 +96,11 @@ pub(crate) enum Policy {
 struct Subchannel {
     endpoint: Endpoint,
     state: Mutex<SubchannelState>,
+    /// The connections that have reached the server's limit of streams before the current one.
+    earlier: Mutex<Vec<Arc<Connection>>>,
+    is_avoided: AtomicBool,
+    /// The connections of other runtimes to the same endpoint.
+    of_other_runtimes: Mutex<HashMap<runtime::Id, Arc<Subchannel>>>,
 }
 
 #[derive(Debug)]
@@ -103,8 +112,46 @@ enum SubchannelState {
 }
 
 impl Subchannel {
+    fn new(endpoint: Endpoint) -> Arc<Self> {
+        let state = Mutex::new(SubchannelState::Idle { failures: 0 });
+        let (earlier, is_avoided) = (Mutex::default(), false.into());
+        Arc::new(Self { endpoint, state, earlier, is_avoided, of_other_runtimes: Mutex::default() })
+    }
+
+    fn of_other_runtimes(&self) -> MutexGuard<'_, HashMap<runtime::Id, Arc<Self>>> {
+        self.of_other_runtimes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn of_runtime(&self, id: runtime::Id) -> Arc<Self> {
+        let mut others = self.of_other_runtimes();
+        Arc::clone(others.entry(id).or_insert_with(|| Self::new(self.endpoint.clone())))
+    }
+
     fn state(&self) -> MutexGuard<'_, SubchannelState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn earlier(&self) -> MutexGuard<'_, Vec<Arc<Connection>>> {
+        self.earlier.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a connection on which a call need not wait. A current one without room is put aside.
+    fn connection_with_room(&self, state: &mut SubchannelState) -> Option<Arc<Connection>> {
+        let mut earlier = self.earlier();
+        if let SubchannelState::Ready(connection) = state {
+            if connection.has_room() {
+                return Some(Arc::clone(connection));
+            }
+            earlier.push(Arc::clone(connection));
+            *state = SubchannelState::Idle { failures: 0 };
+        }
+        earlier.retain(|connection| !connection.is_closed());
+        let at = earlier.iter().position(|connection| connection.has_room())?;
+        let connection = Arc::clone(&earlier[at]);
+        if matches!(state, SubchannelState::Idle { .. }) {
+            *state = SubchannelState::Ready(earlier.swap_remove(at));
+        }
+        Some(connection)
     }
 
     fn open_connection(&self) -> Option<Arc<Connection>> {
@@ -118,6 +165,7 @@ impl Subchannel {
 
     /// Removes a broken connection.
     fn reset_connection(&self, connection: &Arc<Connection>) {
+        self.earlier().retain(|other| !Arc::ptr_eq(other, connection));
         let mut state = self.state();
         if let SubchannelState::Ready(current) = &*state
             && Arc::ptr_eq(current, connection)
@@ -133,6 +181,12 @@ impl Channel {
     /// Creates a channel. It connects when the first call is made, on the current runtime.
     pub fn new(options: ChannelOptions) -> Result<Channel, Error> {
         Channel::with_dialer(options, None)
+    }
+
+    /// Like [`Channel::new`], but the callers of each runtime get connections on that runtime, so
+    /// that a call wakes no other thread. For a few runtimes that last as long as the channel.
+    pub fn with_connections_per_runtime(options: ChannelOptions) -> Result<Channel, Error> {
+        Channel::with_policy(options, None, Policy::RoundRobinPerRuntime(Handle::current()))
     }
 
     /// Like [`Channel::new`]. With a dialer, the endpoints only name the server.
@@ -215,9 +269,8 @@ impl Channel {
                 // The call has used its attempts for learners already.
                 _ if error.is_from_learner() => 0,
                 Error::Lost(_) => MAX_ATTEMPTS,
-                Error::Status { code: Code::Unavailable, message } if message == NO_LEADER => {
-                    endpoint_count
-                }
+                // Each endpoint is asked only once.
+                _ if error.is_for_lack_of_leader() => endpoint_count,
                 Error::Status {
                     code: Code::Unavailable | Code::Canceled | Code::DeadlineExceeded,
                     ..
@@ -243,7 +296,7 @@ impl Channel {
     }
 
     fn picks_first(&self) -> bool {
-        !matches!(self.inner.policy, Policy::RoundRobin(_))
+        matches!(self.inner.policy, Policy::PickFirst | Policy::OneConnection { .. })
     }
 
     /// Connects now, if the channel stays with one endpoint. Returns whether the connection is new.
@@ -291,7 +344,18 @@ impl Channel {
         let mut attempts = self.inner.subchannels().len() + 1;
         loop {
             let (subchannel, connection) = match &self.inner.policy {
-                Policy::RoundRobin(runtime) => Inner::pick(&self.inner, runtime).await,
+                Policy::RoundRobin(runtime) => {
+                    Inner::pick(&self.inner, runtime, || self.inner.candidates()).await
+                }
+                Policy::RoundRobinPerRuntime(first) => {
+                    let own = Handle::current();
+                    let of_runtime = |it: Arc<Subchannel>| {
+                        if own.id() == first.id() { it } else { it.of_runtime(own.id()) }
+                    };
+                    let candidates =
+                        || self.inner.candidates().into_iter().map(of_runtime).collect();
+                    Inner::pick(&self.inner, &own, candidates).await
+                }
                 Policy::PickFirst | Policy::OneConnection { .. } => {
                     Box::pin(self.inner.pick_first()).await?
                 }
@@ -345,10 +409,7 @@ impl LearnerRetry {
 }
 
 fn subchannels(endpoints: &[String]) -> Result<Vec<Arc<Subchannel>>, Error> {
-    let subchannel = |endpoint| {
-        Arc::new(Subchannel { endpoint, state: Mutex::new(SubchannelState::Idle { failures: 0 }) })
-    };
-    Ok(Endpoint::parse_all(endpoints, Endpoint::parse)?.into_iter().map(subchannel).collect())
+    Ok(Endpoint::parse_all(endpoints, Endpoint::parse)?.into_iter().map(Subchannel::new).collect())
 }
 
 /// The result of trying to pick a connection.
@@ -397,15 +458,30 @@ impl Inner {
         Err(last_error)
     }
 
-    /// Returns a connection to the next reachable endpoint. Waits while there is none.
-    async fn pick(inner: &Arc<Self>, runtime: &Handle) -> Picked {
+    /// Returns the endpoints for the next call, beginning with the one whose turn it is.
+    fn candidates(&self) -> Vec<Arc<Subchannel>> {
+        let mut all = self.subchannels().clone();
+        if all.iter().any(|it| !it.is_avoided.load(Ordering::Relaxed)) {
+            all.retain(|it| !it.is_avoided.load(Ordering::Relaxed));
+        }
+        let first = self.next_subchannel.fetch_add(1, Ordering::Relaxed) % all.len().max(1);
+        all.rotate_left(first);
+        all
+    }
+
+    /// Returns a connection to the first reachable candidate. Waits while there is none.
+    async fn pick(
+        inner: &Arc<Self>,
+        runtime: &Handle,
+        candidates: impl Fn() -> Vec<Arc<Subchannel>>,
+    ) -> Picked {
         loop {
             let state_changed = inner.state_changed.notified();
             let mut state_changed = std::pin::pin!(state_changed);
             state_changed.as_mut().enable();
-            match Self::try_pick(inner, runtime) {
+            match Self::try_pick(inner, runtime, &candidates()) {
                 PickResult::Picked(picked) => return picked,
-                PickResult::AllFailed(retry_at) => sleep_until(retry_at).await,
+                PickResult::AllFailed(retry_at) => drop(timeout_at(retry_at, state_changed).await),
                 PickResult::Connecting => state_changed.await,
             }
         }
@@ -413,21 +489,15 @@ impl Inner {
 
     /// Picks a ready connection, if there is one. Starts connecting to all endpoints that are idle
     /// or whose backoff has expired.
-    fn try_pick(inner: &Arc<Self>, runtime: &Handle) -> PickResult {
-        let subchannels = inner.subchannels().clone();
-        let first = inner.next_subchannel.fetch_add(1, Ordering::Relaxed);
+    fn try_pick(inner: &Arc<Self>, runtime: &Handle, candidates: &[Arc<Subchannel>]) -> PickResult {
         let (mut picked, mut connecting, mut next_retry) = (None, false, None);
-        for step in 0..subchannels.len() {
-            let Some(subchannel) = subchannels.get(first.wrapping_add(step) % subchannels.len())
-            else {
-                continue;
-            };
+        for subchannel in candidates {
             let mut state = subchannel.state();
+            if let Some(connection) = subchannel.connection_with_room(&mut state) {
+                picked.get_or_insert_with(|| (Arc::clone(subchannel), connection));
+                continue;
+            }
             let failures = match &*state {
-                SubchannelState::Ready(connection) if !connection.is_closed() => {
-                    picked.get_or_insert_with(|| (Arc::clone(subchannel), Arc::clone(connection)));
-                    continue;
-                }
                 SubchannelState::Connecting { .. } => {
                     connecting = true;
                     continue;
@@ -460,7 +530,8 @@ impl Inner {
         let all = self.subchannels().clone();
         let is_first = matches!(*subchannel.state(), SubchannelState::Connecting { failures: 0 });
         let is_ready = |it: &Arc<Subchannel>| matches!(*it.state(), SubchannelState::Ready(_));
-        all.len() > 1 && (is_first || all.iter().any(is_ready))
+        // A further connection must know the limit of streams.
+        !subchannel.earlier().is_empty() || all.len() > 1 && (is_first || all.iter().any(is_ready))
     }
 
     async fn dial(

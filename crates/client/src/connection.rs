@@ -75,6 +75,13 @@ impl Connection {
         self.driver.is_finished()
     }
 
+    /// Returns whether it is open, and the server allows a further stream. A clone of the `Arc`
+    /// counts as a stream, because its holder is about to start a call.
+    pub(crate) fn has_room(self: &Arc<Self>) -> bool {
+        let calls = Arc::strong_count(&self.call_count) - 1 + Arc::strong_count(self) - 1;
+        !self.is_closed() && calls < self.sender.current_max_send_streams()
+    }
+
     /// Starts a call.
     pub(crate) async fn call(
         &self,

@@ -1,5 +1,8 @@
 use pintle_proto::Code;
 
+/// The error message of a member without a leader.
+pub const NO_LEADER: &str = "etcdserver: no leader";
+
 /// An error of a call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -76,6 +79,11 @@ impl Error {
             Error::Status { message, .. } => message,
             other => other.to_string(),
         }
+    }
+
+    /// Returns true if a member has refused or ended a call that requires a leader.
+    pub fn is_for_lack_of_leader(&self) -> bool {
+        matches!(self, Error::Status { code: Code::Unavailable, message } if message == NO_LEADER)
     }
 
     /// Returns true if a learner has refused the call without executing it.

@@ -42,12 +42,12 @@ mod v2;
 mod watcher;
 
 pub use call::Call;
-pub use channel::{Channel, ChannelOptions, RetryPolicy};
+pub use channel::{Channel, ChannelOptions, EndpointHandle, RetryPolicy};
 pub use cluster_client::{ClusterClient, Stream};
 pub use connection::{Metadata, connect, presented_certificate};
 pub use connector::Connector;
 pub use endpoint::{endpoint_url, split_endpoints};
-pub use error::Error;
+pub use error::{Error, NO_LEADER};
 pub use key_writer::{ConditionalPut, KeyWriter, PutOutcome, has_revision};
 pub use options::{DialOptions, Options, User};
 pub use page_reader::PageReader;

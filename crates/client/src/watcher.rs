@@ -9,11 +9,10 @@ use pintle_proto::mvccpb::Event;
 use pintle_proto::rpc;
 use tokio::time::sleep;
 
-use crate::{ClusterClient, Error, Stream};
+use crate::{ClusterClient, Error, NO_LEADER, Stream};
 
 /// The delay before a watch continues on another connection.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-const NO_LEADER: &str = "etcdserver: no leader";
 
 /// A watch that continues after the last event if its connection breaks.
 #[derive(Debug)]

@@ -7,11 +7,12 @@
 //! The cache does not learn of changes at the members themselves: keys written there, and revoked
 //! permissions. So no entry is used for longer than [`MAX_AGE`].
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_proto::interval_tree::{IntervalTree, KeyInterval};
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
@@ -45,6 +46,10 @@ impl KeyRange {
         }
     }
 
+    fn interval(&self) -> Option<KeyInterval> {
+        KeyInterval::of_request(self.key.clone(), self.range_end.clone())
+    }
+
     fn overlap(&self, other: &Self) -> bool {
         self.extends_past(&other.key) && other.extends_past(&self.key)
     }
@@ -72,10 +77,8 @@ pub(crate) struct Cache {
 struct Inner {
     entries: HashMap<CacheKey, Entry>,
     by_last_use: BTreeMap<u64, CacheKey>,
-    /// The single keys of entries for the current revision; `ranges` has the ranges of the others.
-    /// Entries for a fixed revision stay valid after a write.
-    single_keys: BTreeSet<(Bytes, CacheKey)>,
-    ranges: BTreeSet<(Bytes, Bytes, CacheKey)>,
+    /// The entries for the current revision. Those for a fixed one stay valid after a write.
+    by_keys: IntervalTree<CacheKey>,
     use_count: u64,
     bytes: usize,
     compacted: i64,
@@ -88,7 +91,8 @@ struct Entry {
     reply: Bytes,
     added: Instant,
     last_use: u64,
-    keys: KeyRange,
+    /// Its keys and its position in `by_keys`, if a write can change the reply.
+    place: Option<(KeyInterval, u32)>,
 }
 
 impl Cache {
@@ -142,17 +146,16 @@ impl Cache {
             return;
         }
         inner.remove(&cache_key);
-        if !is_old && keys.range_end.is_empty() {
-            inner.single_keys.insert((keys.key.clone(), cache_key.clone()));
-        } else if !is_old {
-            inner.ranges.insert((keys.key.clone(), keys.range_end.clone(), cache_key.clone()));
-        }
+        let place = keys.interval().filter(|_| !is_old).map(|interval| {
+            let at = inner.by_keys.insert(&interval, cache_key.clone());
+            (interval, at)
+        });
         inner.use_count += 1;
         let last_use = inner.use_count;
         inner.by_last_use.insert(last_use, cache_key.clone());
         inner.bytes += size;
         let added = Instant::now();
-        inner.entries.insert(cache_key, Entry { reply, added, last_use, keys });
+        inner.entries.insert(cache_key, Entry { reply, added, last_use, place });
         while inner.entries.len() > MAX_ENTRIES || inner.bytes > MAX_BYTES {
             let Some((_, oldest)) = inner.by_last_use.first_key_value() else { break };
             let oldest = oldest.clone();
@@ -241,13 +244,13 @@ impl Inner {
 
     fn remove(&mut self, cache_key: &CacheKey) {
         let removed = self.entries.remove(cache_key);
-        let Some(Entry { reply, last_use, keys, .. }) = removed else { return };
+        let Some(Entry { reply, last_use, place, .. }) = removed else { return };
         self.by_last_use.remove(&last_use);
         self.bytes -= size(cache_key, &reply);
-        if keys.range_end.is_empty() {
-            self.single_keys.remove(&(keys.key, cache_key.clone()));
-        } else {
-            self.ranges.remove(&(keys.key, keys.range_end, cache_key.clone()));
+        if let Some((interval, at)) = place
+            && let Some(moved) = self.by_keys.remove(&interval, at)
+        {
+            self.entries.get_mut(&moved).expect("it is cached").place = Some((interval, at));
         }
     }
 
@@ -259,14 +262,11 @@ impl Inner {
     }
 
     fn overlapping(&self, keys: &KeyRange) -> Vec<CacheKey> {
-        let from = (keys.key.clone(), Bytes::new());
-        let single_keys = self.single_keys.range(from..);
-        let single_keys = single_keys.take_while(|(key, _)| keys.extends_past(key));
-        let ranges = self.ranges.iter().filter(|(key, range_end, _)| {
-            keys.overlap(&KeyRange { key: key.clone(), range_end: range_end.clone() })
-        });
-        let single_keys = single_keys.map(|(_, cache_key)| cache_key);
-        single_keys.chain(ranges.map(|(.., cache_key)| cache_key)).cloned().collect()
+        let mut found = Vec::new();
+        if let Some(interval) = keys.interval() {
+            self.by_keys.visit_overlapping(&interval, &mut |cache_key| found.push(cache_key));
+        }
+        found
     }
 }
 
@@ -342,7 +342,7 @@ mod tests {
         }
         let inner = cache.inner();
         assert_eq!((inner.entries.len(), inner.by_last_use.len()), (MAX_ENTRIES, MAX_ENTRIES));
-        assert_eq!(inner.single_keys.len(), MAX_ENTRIES);
+        assert_eq!(inner.overlapping(&keys("", "\0")).len(), MAX_ENTRIES);
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@ use pintle_proto::etcdserverpb::{
     MemberListResponse, RangeRequest, RangeResponse, TxnRequest,
 };
 use pintle_proto::{Message as _, rpc};
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::namespace::Namespace;
@@ -153,7 +154,7 @@ fn decode_error(error: pintle_proto::DecodeError) -> Error {
 }
 
 /// Updates the endpoints of the channel regularly from the member list.
-pub(crate) async fn sync_endpoints(channel: Channel, interval: Duration) {
+pub(crate) async fn sync_endpoints(channel: Channel, interval: Duration, changed: Arc<Notify>) {
     loop {
         sleep(interval).await;
         let result = channel
@@ -166,7 +167,8 @@ pub(crate) async fn sync_endpoints(channel: Channel, interval: Duration) {
             members.flat_map(|member| member.client_urls.iter().cloned()).collect();
         match channel.set_endpoints(&urls) {
             Ok(true) => {
-                tracing::info!(endpoints = ?urls, "updated the endpoints from the member list")
+                tracing::info!(endpoints = ?urls, "updated the endpoints from the member list");
+                changed.notify_one();
             }
             Ok(false) => {}
             Err(error) => tracing::warn!(%error, "sync endpoints failed"),

@@ -90,9 +90,7 @@ pub(crate) async fn keep_alive(
 fn is_connection_error(error: &Error) -> bool {
     match error {
         Error::Lost(_) => true,
-        Error::Status { code, message } => {
-            *code == Code::Unavailable && message != crate::leader::NO_LEADER
-        }
+        Error::Status { code: Code::Unavailable, .. } => !error.is_for_lack_of_leader(),
         _ => false,
     }
 }

@@ -19,15 +19,15 @@
 //! This crate does not know raft, the log, the db file or the internals of members.
 //!
 //! Files in reading order: `proxy`, `status`, `forward`, `namespace`, `cache`, `ordering`, `kv`,
-//! `watch/`, `lease`, `leader`, `cluster`, `health`, `member_metrics`, `metrics`.
+//! `watch/`, `lease`, `member_health`, `cluster`, `health`, `member_metrics`, `metrics`.
 
 mod cache;
 mod cluster;
 mod forward;
 mod health;
 mod kv;
-mod leader;
 mod lease;
+mod member_health;
 mod member_metrics;
 mod metrics;
 mod namespace;

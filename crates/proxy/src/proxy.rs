@@ -13,8 +13,7 @@ use pintle_client::{Channel, ChannelOptions, Error, RetryPolicy};
 use pintle_net::ClientTls;
 use pintle_proto::rpc;
 use prometheus::Registry;
-use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use crate::cache::Cache;
@@ -22,8 +21,8 @@ use crate::cluster::{self, Registration};
 use crate::metrics::Metrics;
 use crate::namespace::Namespace;
 use crate::ordering::SerializableOrdering;
-use crate::watch::Broadcasts;
-use crate::{forward, health, kv, leader, lease, member_metrics};
+use crate::watch::MemberStreams;
+use crate::{forward, health, kv, lease, member_health, member_metrics};
 
 /// The default maximum message size of gRPC.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -60,7 +59,7 @@ pub struct Proxy {
     pub(crate) namespace: Namespace,
     pub(crate) cache: Cache,
     pub(crate) ordering: Option<SerializableOrdering>,
-    pub(crate) broadcasts: Arc<Broadcasts>,
+    pub(crate) member_streams: Arc<MemberStreams>,
     table: Table<Proxy>,
     metrics_page: MetricsPage,
     leader_lost: watch::Sender<bool>,
@@ -70,33 +69,33 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Creates the proxy. Connections to members and background tasks run on the current tokio
-    /// runtime.
+    /// Creates the proxy. Shared watches and background tasks run on the current tokio runtime.
     pub fn start(options: Options) -> Result<Arc<Self>, Error> {
         let registry = Registry::new();
         let metrics = Metrics::new(&registry);
-        let channel = Channel::new(options.members.clone())?;
+        let channel = Channel::with_connections_per_runtime(options.members.clone())?;
         let namespace = Namespace::new(&options.namespace);
         let leader_lost = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
-        tasks.spawn(leader::watch_leader(channel.clone(), leader_lost.clone()));
+        let endpoints_changed = Arc::new(Notify::new());
+        let changes = Arc::clone(&endpoints_changed);
+        tasks.spawn(member_health::watch_members(channel.clone(), changes, leader_lost.clone()));
         if let Some(registration) = options.registration.clone() {
             let address = options.advertise_client_url.clone();
             let (channel, namespace) = (channel.clone(), namespace.clone());
             tasks.spawn(cluster::register(channel, namespace, registration, address));
         }
         if !options.sync_interval.is_zero() {
-            tasks.spawn(cluster::sync_endpoints(channel.clone(), options.sync_interval));
+            tasks.spawn(cluster::sync_endpoints(
+                channel.clone(),
+                options.sync_interval,
+                endpoints_changed,
+            ));
         }
         let ordering =
             options.ordering.then(|| SerializableOrdering::new(options.members.endpoints.len()));
         Ok(Arc::new(Self {
-            broadcasts: Broadcasts::new(
-                channel.clone(),
-                namespace.clone(),
-                Handle::current(),
-                metrics.clone(),
-            ),
+            member_streams: MemberStreams::new(channel.clone(), namespace.clone(), metrics.clone()),
             options,
             channel,
             namespace,
@@ -171,7 +170,7 @@ impl Host for Proxy {
 
     fn admit(&self, caller: &Caller, _: &Rpc<Self>, _: Option<&Bytes>) -> Result<(), Status> {
         if caller.require_leader && *self.leader_lost.borrow() {
-            return Err(leader::no_leader());
+            return Err(member_health::no_leader());
         }
         Ok(())
     }
@@ -183,7 +182,7 @@ impl Host for Proxy {
                 // The sender was dropped with the proxy.
                 std::future::pending::<()>().await;
             }
-            leader::no_leader()
+            member_health::no_leader()
         })
     }
 

@@ -1,4 +1,6 @@
 //! The TCP gateway (`gateway`): accepts connections and forwards them to endpoints.
+//!
+//! The guarantee: it turns no client away while any endpoint accepts connections.
 
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,12 +10,17 @@ use std::time::Duration;
 use pintle_env::Random;
 use pintle_goformat::os_error_text;
 use pintle_net::{Connection, ConnectionLimit, Listener, SrvRecord, Stream, host_port};
-use tokio::io::copy;
+use tokio::io::{BufReader, copy, copy_buf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 use tokio::time::{interval_at, timeout};
 
 /// Longest time to connect to an endpoint.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time after which the next endpoint is tried, while the previous one may still answer.
+const NEXT_DIAL_DELAY: Duration = Duration::from_secs(1);
+/// The buffer for replies, which are often much larger than requests.
+const REPLY_BUFFER_BYTES: usize = 32 << 10;
 /// Interval between probes of failed endpoints if `--retry-delay` is 0.
 const DEFAULT_RETRY: Duration = Duration::from_secs(300);
 
@@ -116,31 +123,47 @@ impl TcpProxy {
         let Stream::Tcp(mut client) = connection.stream else { return };
         let Some(mut member) = self.connect().await else { return };
         let (mut from_client, mut to_client) = client.split();
-        let (mut from_member, mut to_member) = member.split();
+        let (from_member, mut to_member) = member.split();
+        let mut from_member = BufReader::with_capacity(REPLY_BUFFER_BYTES, from_member);
         // When one side closes, both connections are closed.
         tokio::select! {
             _ = copy(&mut from_client, &mut to_member) => {}
-            _ = copy(&mut from_member, &mut to_client) => {}
+            _ = copy_buf(&mut from_member, &mut to_client) => {}
         }
     }
 
-    /// Connects to the next active endpoint. Returns `None` if all have failed.
-    async fn connect(&self) -> Option<TcpStream> {
-        loop {
-            let remote = self.pick()?;
-            let address = remote.endpoint.address();
-            let error = match dial(&remote.endpoint).await {
-                Ok(stream) => return Some(stream),
-                Err(error) => error,
-            };
-            remote.inactive.store(true, Ordering::Relaxed);
-            tracing::warn!(
-                address,
-                interval = ?self.retry_interval,
-                %error,
-                "deactivated endpoint"
-            );
+    /// Connects to the next active endpoint, or else to any. Returns `None` if all have failed.
+    async fn connect(self: &Arc<Self>) -> Option<TcpStream> {
+        let (sender, mut results) = mpsc::unbounded_channel();
+        let mut untried = self.endpoints.clone();
+        while let Some(remote) = self.pick(&untried) {
+            untried.retain(|other| !Arc::ptr_eq(other, &remote));
+            // The task goes on if another endpoint is quicker, so that this one is deactivated.
+            let (proxy, sender) = (Arc::clone(self), sender.clone());
+            tokio::spawn(async move { sender.send(proxy.connect_to(&remote).await) });
+            if let Ok(Some(Some(stream))) = timeout(NEXT_DIAL_DELAY, results.recv()).await {
+                return Some(stream);
+            }
         }
+        drop(sender);
+        loop {
+            if let Some(stream) = results.recv().await? {
+                return Some(stream);
+            }
+        }
+    }
+
+    async fn connect_to(&self, remote: &EndpointState) -> Option<TcpStream> {
+        let (address, result) = (remote.endpoint.address(), dial(&remote.endpoint).await);
+        match (&result, remote.inactive.swap(result.is_err(), Ordering::Relaxed)) {
+            (Ok(_), true) => tracing::info!(address, "activated"),
+            (Err(error), false) => {
+                let interval = self.retry_interval;
+                tracing::warn!(address, ?interval, %error, "deactivated endpoint");
+            }
+            _ => {}
+        }
+        result.ok()
     }
 
     async fn probe(self: Arc<Self>, remote: Arc<EndpointState>) {
@@ -161,13 +184,15 @@ impl TcpProxy {
         }
     }
 
-    /// Picks an active endpoint of the best priority: at random by weight. Endpoints without a
-    /// weight are picked in turn; beside weighted ones, only once in a hundred times.
-    fn pick(&self) -> Option<Arc<EndpointState>> {
-        let active = || self.endpoints.iter().filter(|remote| remote.is_active());
-        let best = active().map(|remote| remote.endpoint.priority).min()?;
-        let (weighted, unweighted): (Vec<_>, Vec<_>) = active()
-            .filter(|remote| remote.endpoint.priority == best)
+    /// Picks an endpoint of the best priority, among the active ones if there are any: at random by
+    /// weight. Those without a weight are picked in turn; beside weighted ones, once in a hundred.
+    fn pick(&self, among: &[Arc<EndpointState>]) -> Option<Arc<EndpointState>> {
+        let ranked =
+            Vec::from_iter(among.iter().map(|it| ((!it.is_active(), it.endpoint.priority), it)));
+        let best = ranked.iter().map(|(rank, _)| *rank).min()?;
+        let (weighted, unweighted): (Vec<_>, Vec<_>) = ranked
+            .into_iter()
+            .filter_map(|(rank, remote)| (rank == best).then_some(remote))
             .partition(|remote| remote.endpoint.weight > 0);
         let mut balancer = self.balancer.lock().expect("no thread panics with this lock");
         if weighted.is_empty() || (!unweighted.is_empty() && balancer.random.chance(1, 100)) {
@@ -220,8 +245,9 @@ mod tests {
         let picked = |proxy: &TcpProxy| {
             let mut counts = [0; 5];
             for _ in 0..4000 {
-                counts[usize::from(proxy.pick().expect("an endpoint is active").endpoint.port)] +=
-                    1;
+                counts[usize::from(
+                    proxy.pick(&proxy.endpoints).expect("there are endpoints").endpoint.port,
+                )] += 1;
             }
             counts
         };
@@ -233,7 +259,17 @@ mod tests {
         }
         assert_eq!(picked(&proxy)[1], 4000);
         proxy.endpoints[0].inactive.store(true, Ordering::Relaxed);
-        assert!(proxy.pick().is_none());
+        assert_eq!(picked(&proxy)[1], 0, "among inactive endpoints, the priority counts again");
+    }
+
+    #[tokio::test]
+    async fn an_endpoint_that_is_back_serves_before_its_next_probe() {
+        let ports = [(); 2].map(|()| pintle_testkit::free_port());
+        let proxy = proxy(ports.map(|port| endpoint(port, 0, 0)).into(), Duration::ZERO);
+        assert!(proxy.connect().await.is_none());
+        let _back = TcpListener::bind(("127.0.0.1", ports[1])).await.expect("the port is free");
+        assert!(proxy.connect().await.is_some());
+        assert!(proxy.endpoints.iter().map(|it| it.is_active()).eq([false, true]));
     }
 
     #[tokio::test]

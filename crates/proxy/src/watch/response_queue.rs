@@ -1,6 +1,6 @@
 //! The queue of responses between the broadcasts and the watch stream of a client.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -8,8 +8,7 @@ use tokio::sync::Notify;
 
 use super::broadcast::{WatchedRange, Watcher};
 
-/// The maximum number of queued responses and their total size in bytes.
-const MAX_RESPONSES: usize = 1024;
+/// The maximum memory of the queued responses.
 const MAX_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
@@ -22,7 +21,8 @@ pub(super) struct ResponseQueue {
 struct QueuedResponses {
     responses: VecDeque<Bytes>,
     bytes: usize,
-    evicted: Vec<(WatchedRange, Watcher)>,
+    /// By their watch ids.
+    evicted: BTreeMap<i64, (WatchedRange, Watcher)>,
     /// Watch ids and revisions of watchers that have answered a progress request.
     reached: Vec<(i64, i64)>,
     needs_login: bool,
@@ -36,8 +36,7 @@ impl ResponseQueue {
     /// Returns whether the queue accepts another response. An empty queue always does.
     pub(super) fn has_room(&self) -> bool {
         let content = self.content();
-        content.responses.is_empty()
-            || (content.responses.len() < MAX_RESPONSES && content.bytes < MAX_BYTES)
+        content.bytes + content.responses.len() * size_of::<Bytes>() < MAX_BYTES
     }
 
     pub(super) fn put(&self, response: Bytes) {
@@ -78,9 +77,7 @@ impl ResponseQueue {
     /// Requests the progress of an evicted watcher. It is determined after the watcher has rejoined
     /// a broadcast.
     pub(super) fn request_evicted_progress(&self, watch_id: i64) {
-        let mut content = self.content();
-        let mut evicted = content.evicted.iter_mut().map(|(_, watcher)| watcher);
-        if let Some(watcher) = evicted.find(|watcher| watcher.watch_id == watch_id) {
+        if let Some((_, watcher)) = self.content().evicted.get_mut(&watch_id) {
             watcher.progress_requested = true;
         }
     }
@@ -88,16 +85,16 @@ impl ResponseQueue {
     /// Records a watcher that was removed from its broadcast because the queue was full. The watch
     /// stream must add it again.
     pub(super) fn evict(&self, keys: WatchedRange, watcher: Watcher) {
-        self.content().evicted.push((keys, watcher));
+        self.content().evicted.insert(watcher.watch_id, (keys, watcher));
         self.filled.notify_one();
     }
 
-    pub(super) fn take_evicted(&self) -> Vec<(WatchedRange, Watcher)> {
-        std::mem::take(&mut self.content().evicted)
+    pub(super) fn take_evicted(&self) -> impl Iterator<Item = (WatchedRange, Watcher)> + use<> {
+        std::mem::take(&mut self.content().evicted).into_values()
     }
 
     /// Removes an evicted watcher, so that it does not rejoin.
     pub(super) fn remove_evicted(&self, watch_id: i64) {
-        self.content().evicted.retain(|(_, watcher)| watcher.watch_id != watch_id);
+        self.content().evicted.remove(&watch_id);
     }
 }

@@ -15,13 +15,13 @@ use pintle_proto::etcdserverpb::{
 use pintle_proto::{Message as _, rpc};
 use tokio::time::{Instant, timeout_at};
 
-use super::broadcast::{WatchedRange, Watcher};
+use super::broadcast::{WatchedRange, Watcher, watcher_id};
+use super::member_stream::MemberStream;
 use super::response_queue::ResponseQueue;
+use super::shared_watches::INVALID_WATCH_ID;
 use crate::proxy::Proxy;
 use crate::status::{self, decode_reply, metadata};
 
-/// The watch id of responses that do not belong to a watcher.
-const INVALID_WATCH_ID: i64 = -1;
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 /// The time for which a stream that ends waits for the progress of its watchers.
 const LAST_PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ pub(crate) async fn watch(
             pintle_api::send(&mut *replies, response).await?;
         }
         for (keys, watcher) in stream.queue.take_evicted() {
-            stream.proxy.broadcasts.add_watcher(&keys, watcher);
+            stream.member.change(|watches| watches.add_watcher(&keys, watcher));
         }
         let reached = stream.queue.take_progress();
         if stream.login_deadline.is_none() && stream.queue.needs_login() {
@@ -81,6 +81,7 @@ fn decode(request: Bytes) -> Result<WatchRequest, Status> {
 struct WatchStream {
     proxy: Arc<Proxy>,
     metadata: Metadata,
+    member: Arc<MemberStream>,
     queue: Arc<ResponseQueue>,
     watchers: HashMap<i64, WatchedRange>,
     next_id: i64,
@@ -102,16 +103,21 @@ struct Progress {
 impl Drop for WatchStream {
     fn drop(&mut self) {
         for (watch_id, keys) in &self.watchers {
-            self.proxy.broadcasts.remove_watcher(keys, &self.queue, *watch_id);
+            let id = watcher_id(&self.queue, *watch_id);
+            self.member.change(|watches| watches.remove_watcher(keys, id));
         }
+        // An evicted watcher refers to the queue that holds it.
+        self.queue.take_evicted().for_each(drop);
     }
 }
 
 impl WatchStream {
     fn new(proxy: Arc<Proxy>, caller: &Caller) -> Self {
+        let metadata = metadata(caller);
         Self {
+            member: proxy.member_streams.of(&metadata),
             proxy,
-            metadata: metadata(caller),
+            metadata,
             queue: Arc::default(),
             watchers: HashMap::new(),
             next_id: 0,
@@ -144,7 +150,10 @@ impl WatchStream {
         let pending: HashSet<i64> = self.watchers.keys().copied().collect();
         self.progress = Some(Progress { pending, revision: i64::MAX });
         for (watch_id, keys) in &self.watchers {
-            self.proxy.broadcasts.request_progress(keys, &self.queue, *watch_id);
+            let id = watcher_id(&self.queue, *watch_id);
+            if !self.member.change(|watches| watches.request_progress(keys, id)) {
+                self.queue.request_evicted_progress(*watch_id);
+            }
         }
         self.finish_progress();
     }
@@ -205,15 +214,18 @@ impl WatchStream {
             progress_requested: self.progress.is_some(),
             no_put: has(FilterType::Noput),
             no_delete: has(FilterType::Nodelete),
-            metadata: self.metadata.clone(),
         };
         self.reply(WatchResponse { watch_id, created: true, ..WatchResponse::default() });
-        let Metadata { token, authorization, .. } = self.metadata.clone();
-        let keys = WatchedRange { key, range_end, token, authorization };
+        // Copies, because a slice would keep the buffer of the connection.
+        let [key, range_end] = [key, range_end].map(|it| Bytes::copy_from_slice(&it));
+        let keys = WatchedRange { key, range_end };
         if let Some(progress) = &mut self.progress {
             progress.pending.insert(watch_id);
         }
-        self.proxy.broadcasts.add_watcher(&keys, watcher);
+        self.member.change(|watches| {
+            watches.note_revision(newest);
+            watches.add_watcher(&keys, watcher);
+        });
         self.watchers.insert(watch_id, keys);
         Ok(())
     }
@@ -244,6 +256,10 @@ impl WatchStream {
             limit: 1,
             count_only: true,
             serializable: true,
+            // These filter nothing. They make the request larger than that for the watch, so that a
+            // key which is too long for the member fails here, and not on the shared stream.
+            max_mod_revision: i64::MAX,
+            max_create_revision: i64::MAX,
             ..RangeRequest::default()
         };
         let request = request.encode_to_vec();
@@ -261,7 +277,8 @@ impl WatchStream {
     fn cancel(&mut self, watch_id: i64) {
         // As in etcd, unknown ids are ignored.
         let Some(keys) = self.watchers.remove(&watch_id) else { return };
-        self.proxy.broadcasts.remove_watcher(&keys, &self.queue, watch_id);
+        let id = watcher_id(&self.queue, watch_id);
+        self.member.change(|watches| watches.remove_watcher(&keys, id));
         self.queue.remove_evicted(watch_id);
         if let Some(progress) = &mut self.progress {
             progress.pending.remove(&watch_id);

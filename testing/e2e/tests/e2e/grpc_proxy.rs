@@ -6,6 +6,7 @@ mod cache;
 mod failures;
 mod interoperability;
 mod namespace;
+mod sick_members;
 mod tls;
 mod watchers;
 

@@ -10,7 +10,7 @@ use crate::watch::{WatchStream, on_key, on_range, revision};
 
 const WATCHERS: usize = 100;
 
-fn watchers_at(member: &Member) -> f64 {
+pub(super) fn watchers_at(member: &Member) -> f64 {
     let (_, page) = member.get("/metrics").expect("the member returns metrics");
     let mut lines = page.lines();
     let value = lines.find_map(|line| line.strip_prefix("etcd_debugging_mvcc_watcher_total "));
