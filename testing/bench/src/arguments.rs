@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use lexopt::prelude::{Long, Short, Value, ValueExt};
 
 use crate::baseline;
+use crate::features::{self, FeaturesOptions};
 use crate::large::{LargeOptions, Part};
 use crate::limits::LimitsOptions;
 use crate::options::{
@@ -65,6 +66,7 @@ struct Arguments {
     max_growth_mib: Option<u64>,
     same_address: bool,
     parts: Option<Vec<Part>>,
+    feature_parts: Option<Vec<features::Part>>,
     objects: Option<usize>,
     versions: Option<usize>,
     small_keys: Option<usize>,
@@ -124,6 +126,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "learners" => (&LEARNERS_OPTIONS, |arguments| steady(arguments).map(Command::Learners)),
         "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
         "day" => (&["baseline", "tls", "seconds", "rounds", "dir"], day),
+        "features" => (&["features", "dir"], features),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),
         "limits" => (&["members", "limits", "cores", "dir"], limits),
@@ -208,6 +211,7 @@ impl Arguments {
             "limits" => self.limits_mib = Some(numbers(value, 32..=1 << 20)?),
             "cores" => self.cores = Some(numbers(value, 1..=1024)?),
             "parts" => self.parts = Some(choices(value, &Part::ALL, Part::name)?),
+            "features" => self.feature_parts = Some(choices(value, features::PARTS, |it| it.name)?),
             "groups" => self.groups = Some(number(value, 1..=MAX_COUNT)?),
             "rate" => self.rate = Some(number(value, 1..=MAX_COUNT)?),
             "every" => self.every = Some(seconds(value)?),
@@ -441,6 +445,16 @@ fn return_to_cluster(arguments: Arguments) -> anyhow::Result<Command> {
         load,
         servers: arguments.servers,
     }))
+}
+
+fn features(arguments: Arguments) -> anyhow::Result<Command> {
+    let dir = arguments.directory();
+    let (pintle, etcds): (Vec<_>, Vec<_>) =
+        arguments.servers.into_iter().partition(|it| it.0.is_some());
+    let Ok([(_, pintle)]) = <[_; 1]>::try_from(pintle) else { bail!("name one --pintle") };
+    let etcds = etcds.into_iter().map(|(_, program)| program).collect();
+    let parts = arguments.feature_parts.unwrap_or_else(|| features::PARTS.to_vec());
+    Ok(Command::Features(FeaturesOptions { pintle, etcds, parts, dir }))
 }
 
 fn large(arguments: Arguments) -> anyhow::Result<Command> {

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use pintle_env::{Clock, RealClock};
-use pintle_proto::json::encode_base64;
+use pintle_proto::json::base64_text as base64;
 use serde_json::{Value, json};
 use tokio::task::LocalSet;
 
 use crate::compare::alternate;
 use crate::fill::fill;
 use crate::grpc::Connection;
-use crate::http1::HttpConnection;
+use crate::http1::{HttpConnection, request};
 use crate::options::SteadyOptions;
 use crate::paced::PacedLoad;
 use crate::requests::key;
@@ -95,13 +95,8 @@ fn run_for(time: Duration, work: impl Future<Output = anyhow::Result<()>>) -> an
 async fn call_until_found(endpoint: &str, name: &str, mut arguments: Value) -> anyhow::Result<()> {
     let mut connection = HttpConnection::open(endpoint).await?;
     loop {
-        let body = arguments.to_string();
-        let request = format!(
-            "POST /console/api/{name} HTTP/1.1\r\nHost: localhost\r\nX-Console-Token: none\r\n\
-             Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        let head = connection.send(request.as_bytes()).await?;
+        let head =
+            connection.send(&request(&format!("POST /console/api/{name}"), &arguments)).await?;
         let mut page: Value = serde_json::from_slice(&connection.read_body(&head).await?)?;
         anyhow::ensure!(page["entries"].is_array(), "{name} has failed: {page}");
         if page["next"].is_null() || !page["entries"][0].is_null() {
@@ -109,10 +104,4 @@ async fn call_until_found(endpoint: &str, name: &str, mut arguments: Value) -> a
         }
         arguments["from"] = page["next"].take();
     }
-}
-
-fn base64(bytes: &[u8]) -> String {
-    let mut text = Vec::new();
-    encode_base64(bytes, &mut text);
-    String::from_utf8_lossy(&text).into_owned()
 }

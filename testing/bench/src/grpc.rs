@@ -159,6 +159,33 @@ impl GrpcMethod {
     }
 }
 
+/// A call with a stream of messages in each direction.
+pub(crate) struct MessageStream {
+    requests: h2::SendStream<Bytes>,
+    /// etcd sends its headers only with the first message.
+    head: Option<ResponseFuture>,
+    body: Option<Body>,
+}
+
+impl MessageStream {
+    pub(crate) async fn open(connection: &Connection, path: &str) -> anyhow::Result<Self> {
+        let (requests, head) = connection.method(path)?.open().await?;
+        Ok(Self { requests, head: Some(head), body: None })
+    }
+
+    pub(crate) fn send(&mut self, message: &impl Message) -> anyhow::Result<()> {
+        Ok(self.requests.send_data(frame(message), false)?)
+    }
+
+    pub(crate) async fn receive<M: Message + Default>(&mut self) -> anyhow::Result<M> {
+        if let Some(head) = self.head.take() {
+            self.body = Some(Body::from_response(head).await?);
+        }
+        let body = self.body.as_mut().context("the call has failed")?;
+        body.message().await?.context("the stream has ended")
+    }
+}
+
 /// The response body of a call.
 #[derive(Debug)]
 pub(crate) struct Body {

@@ -14,6 +14,18 @@ const MAX_LINES_LEN: usize = 64 << 10;
 /// The size of the reads of a large body.
 const MAX_PART_LEN: usize = 256 << 10;
 
+/// Returns a request for a line such as `GET /metrics`. Only the v2 API looks at the content type.
+pub(crate) fn request(line: &str, body: impl ToString) -> Vec<u8> {
+    let body = body.to_string();
+    let kind = if line.contains(" /v2/") { "x-www-form-urlencoded" } else { "json" };
+    let head = format!(
+        "{line} HTTP/1.1\r\nHost: localhost\r\nX-Console-Token: none\r\n\
+         Content-Type: application/{kind}\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
+    [head, body].concat().into()
+}
+
 /// A connection with at most one request in flight.
 #[derive(Debug)]
 pub(crate) struct HttpConnection {
@@ -95,7 +107,7 @@ impl HttpConnection {
     }
 
     /// Reads up to and including a separator.
-    async fn read_until(&mut self, separator: &[u8]) -> anyhow::Result<BytesMut> {
+    pub(crate) async fn read_until(&mut self, separator: &[u8]) -> anyhow::Result<BytesMut> {
         loop {
             let found = self.input.windows(separator.len()).position(|text| text == separator);
             if let Some(at) = found {

@@ -3,6 +3,7 @@
 //! ```text
 //!  bench run --endpoint HOST:PORT --pid PID --workload put     runs one load, prints a JSON line
 //!  bench compare --pintle PATH --etcd PATH [--etcd PATH]       compares servers under load
+//!  bench features --pintle PATH --etcd PATH                    times each feature
 //!  bench day --pintle PATH --etcd PATH                         measures an ordinary day
 //!  bench failover --pintle PATH --etcd PATH                    measures the loss of the leader
 //!  bench leases --pintle PATH --etcd PATH                      counts lost leases
@@ -41,7 +42,7 @@
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `machines`, `server`, `neighbours`,
 //! `compare`, `table`, `calls`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`,
 //! `catch_up`, `paced`, `steady`, `scale`, `returning`, `figures`, `large`, `learners`, `runaway`,
-//! `backups`, `console`, `limits`, `day`, `baseline`, `page`.
+//! `backups`, `console`, `limits`, `day`, `features`, `baseline`, `page`.
 
 mod arguments;
 mod auth;
@@ -55,6 +56,7 @@ mod console;
 mod day;
 mod event_counter;
 mod failover;
+mod features;
 mod figures;
 mod fill;
 mod grpc;
@@ -113,6 +115,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),
+        Command::Features(options) => print(&features::features(&options)?),
         Command::Day(options) => print(&day::day(&options)?),
         Command::Console(options) => print(&console::console(&options)?),
         Command::Learners(options) => print(&learners::learners(&options)?),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+use crate::features::FeaturesOptions;
 use crate::large::LargeOptions;
 use crate::limits::LimitsOptions;
 use crate::page::PageOptions;
@@ -44,6 +45,15 @@ bench compare [options]      run loads on servers alternately and print a table
   --dir PATH                 parent of the data directories (the temporary directory)
   --log PATH                 append each run's JSON line to this file
   --connections, --in-flight, --seconds, --warm-up, --value-size, --keys, --auth as above
+
+bench features [options]     time each feature through each interface, on two sizes of input; print
+                             the CPU time of all programs, its growth, and the peak memory. Needs
+                             openssl
+  --pintle PATH, --dir as above
+  --etcd PATH                an etcd with etcdctl and etcdutl beside it; a further one of version
+                             3.4 or 3.5 serves for the v2 API
+  --features A,B             single-calls, json, tls, auth, locks, leases, ranges, db-file, watches,
+                             proxies, v2, commands or own-commands (all)
 
 bench failover [options]     lose the leader while the followers get writes and reads; print how
                              many fail, and the longest wait
@@ -212,6 +222,7 @@ pub(crate) enum Command {
     Limits(LimitsOptions),
     Large(LargeOptions),
     Day(DayOptions),
+    Features(FeaturesOptions),
     Learners(SteadyOptions),
     Runaway(RunawayOptions),
     Page(PageOptions),

@@ -57,6 +57,16 @@ impl Usage {
     }
 }
 
+/// Returns the CPU time of a process, which `/proc` has only in ticks of 10 ms.
+pub(crate) fn exact_cpu_time(pid: i32) -> anyhow::Result<Duration> {
+    Ok(nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid))?.now()?.into())
+}
+
+/// Returns the bytes of files that a process has changed.
+pub(crate) fn written_bytes(pid: i32) -> anyhow::Result<u64> {
+    Ok(parse_number(&read(pid, "io")?, "write_bytes:"))
+}
+
 /// Lowers the priority of the current thread, for the load of clients that usually run on other
 /// machines, so that it takes no CPU time from the server.
 pub(crate) fn lower_priority() {

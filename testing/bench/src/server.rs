@@ -75,6 +75,18 @@ impl Server {
         members: usize,
         features: ServerFeatures,
     ) -> anyhow::Result<Server> {
+        Self::start_with(program, base, number, members, features, &[])
+    }
+
+    /// Starts the members with further options.
+    pub(crate) fn start_with(
+        program: &Path,
+        base: &Path,
+        number: usize,
+        members: usize,
+        features: ServerFeatures,
+        options: &[String],
+    ) -> anyhow::Result<Server> {
         let machines = (0..members).filter(|_| features.has_machines);
         let machines: Vec<_> =
             machines.map(|at| Machine::new(number, at)).collect::<Result<_, _>>()?;
@@ -87,7 +99,7 @@ impl Server {
         let mut server = Server { members: Vec::new(), directory, _relay: relay, cluster };
         let mut machines = machines.into_iter();
         for config in configs {
-            server.spawn_member(program, &config, machines.next(), &[])?;
+            server.spawn_member(program, &config, machines.next(), options)?;
         }
         for at in 0..members {
             server.wait_until_ready(at).with_context(|| format!("start {}", program.display()))?;
