@@ -121,8 +121,8 @@ pub(crate) struct Shared {
     pub(crate) compaction_scan_bytes: u64,
     /// Revisions read without holding the lock of the index, with the number of such reads.
     pins: Mutex<BTreeMap<i64, usize>>,
-    /// Large ranges that clients are receiving. Each has a pin.
     pub(crate) read_ahead_budget: ReadAheadBudget,
+    /// Large ranges that clients are receiving. Each has a pin.
     pub(crate) open_ranges: OpenRanges,
     /// Hashes computed by compactions, ascending by revision.
     hashes: Mutex<VecDeque<HashKv>>,

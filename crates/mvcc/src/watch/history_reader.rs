@@ -31,6 +31,8 @@ const LISTED_PER_LOCK: usize = 256;
 /// Up to this many events are compared with each watcher. For more events a `WatcherIndex` is
 /// built.
 const MAX_EVENTS_WITHOUT_INDEX: usize = 8;
+/// The number of previous values that are read before their size is checked.
+const PREV_KVS_PER_READ: usize = 32;
 /// A watcher gets copies of its events if it receives less than one in this many events of a chunk.
 const MAX_EVENTS_PER_COPY: usize = 4;
 
@@ -206,10 +208,15 @@ impl HistoryReader {
         match chunk {
             Ok(chunk) => {
                 let unsynced = list_scanning(hub, chunk.first_revision, chunk.last_revision);
-                match self.assign_events(chunk.clone(), &unsynced) {
-                    Ok(parts) => {
+                match self.assign_events(chunk.clone(), &unsynced, hub.options.batch_bytes) {
+                    Ok(Some(parts)) => {
                         self.adapt_limit(hub, &chunk, &parts);
                         self.deliver_history(hub, parts);
+                    }
+                    // The next step reads a smaller chunk.
+                    Ok(None) => {
+                        self.limit = (self.limit / 8).max(1);
+                        self.cache.clear();
                     }
                     Err(error) => unsynced.iter().for_each(|unsynced| hub.fail(unsynced, &error)),
                 }
@@ -287,12 +294,14 @@ impl HistoryReader {
         self.limit = fitting.min(fair).min(growth).clamp(1, options.batch_revisions.max(1));
     }
 
-    /// Determines the events of the chunk for each watcher.
+    /// Determines the events of the chunk for each watcher. Returns `None` if the previous values
+    /// of its revisions are too large together.
     fn assign_events(
         &mut self,
         mut chunk: HistoryChunk,
         unsynced: &[UnsyncedWatcher],
-    ) -> Result<Vec<CatchUpPart>, HistoryError> {
+        batch_bytes: usize,
+    ) -> Result<Option<Vec<CatchUpPart>>, HistoryError> {
         let mut groups: Vec<Group<'_>> = Vec::new();
         let mut known: HashMap<(&WatchRange, WatchFilters, i64), usize> = HashMap::new();
         let mut group_of = Vec::with_capacity(unsynced.len());
@@ -305,7 +314,9 @@ impl HistoryReader {
             group_of.push(at);
         }
         match_events(&chunk.events, &mut groups);
-        self.load_prev_kvs(&mut chunk, &groups)?;
+        if !self.load_prev_kvs(&mut chunk, &groups, batch_bytes.saturating_mul(4))? {
+            return Ok(None);
+        }
         let selected: Vec<_> =
             groups.iter().map(|group| select_events(&chunk, &group.positions)).collect();
         let parts = unsynced.iter().zip(group_of);
@@ -314,32 +325,42 @@ impl HistoryReader {
             next: chunk.last_revision + 1,
             events: selected[group].clone(),
         };
-        Ok(parts.map(part).collect())
+        Ok(Some(parts.map(part).collect()))
     }
 
     /// Reads the previous values that watchers in the groups asked for, once for all of them.
+    /// Returns false if those of several revisions exceed `max_bytes`.
     fn load_prev_kvs(
         &mut self,
         chunk: &mut HistoryChunk,
         groups: &[Group<'_>],
-    ) -> Result<(), HistoryError> {
+        max_bytes: usize,
+    ) -> Result<bool, HistoryError> {
         let wanted = groups.iter().filter(|group| group.prev_kv).flat_map(|group| &group.positions);
         let missing = |at: &&u32| chunk.events[**at as usize].prev_kv == EventPrevKv::InHistory;
         let mut missing: Vec<u32> = wanted.filter(missing).copied().collect();
         if missing.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         let mut events = chunk.events.to_vec();
         missing.sort_unstable();
         missing.dedup();
-        let wanted = missing.iter().map(|at| &events[*at as usize]);
-        let wanted = Vec::from_iter(wanted.map(|event| (&event.key[..], event.revision.main - 1)));
-        for (at, kv) in missing.into_iter().zip(self.store.history.kvs_at(&wanted)?) {
-            events[at as usize].prev_kv = kv.map_or(EventPrevKv::None, EventPrevKv::Encoded);
+        let revision = |event: Option<&Event>| event.map(|event| event.revision.main);
+        let (is_divisible, mut bytes) = (revision(events.first()) != revision(events.last()), 0);
+        for positions in missing.chunks(PREV_KVS_PER_READ) {
+            if is_divisible && bytes > max_bytes {
+                return Ok(false);
+            }
+            let wanted = positions.iter().map(|at| &chunk.events[*at as usize]);
+            let wanted = Vec::from_iter(wanted.map(|it| (&it.key[..], it.revision.main - 1)));
+            for (at, kv) in positions.iter().zip(self.store.history.kvs_at(&wanted)?) {
+                bytes += kv.as_ref().map_or(0, Bytes::len);
+                events[*at as usize].prev_kv = kv.map_or(EventPrevKv::None, EventPrevKv::Encoded);
+            }
         }
         *chunk = HistoryChunk::new(chunk.first_revision, chunk.last_revision, events);
         self.cache.insert(chunk.clone());
-        Ok(())
+        Ok(true)
     }
 }
 

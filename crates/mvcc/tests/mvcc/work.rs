@@ -104,30 +104,47 @@ fn a_list_in_parts_reads_each_leaf_about_once_unless_others_have_all_the_memory_
     });
 }
 
-#[test]
-fn a_watch_of_many_deletions_loads_few_previous_values_at_a_time() {
+/// Returns the sizes of the batches of a watch that has missed small puts, and then 200 deletions
+/// of large values.
+fn batches_with_previous_values(small_puts: usize) -> Vec<usize> {
     let disk = SimDisk::new(1);
     let mut store = open(&disk, 0);
-    for is_put in [true, false] {
-        for number in 0..100 {
-            let (mut txn, key) = (store.writer.txn(), format!("{number:02}"));
-            match is_put {
-                true => drop(txn.put(key.as_bytes(), &vec![1; 100_000], 0)),
-                false => drop(txn.delete_range(&KeyRange::Single(key.into()))),
+    for number in 0..400 + small_puts {
+        let mut txn = store.writer.txn();
+        match number {
+            0..200 => drop(txn.put(number.to_string().as_bytes(), &vec![1; 100_000], 0)),
+            _ if number < 200 + small_puts => {
+                drop(txn.put(format!("x{number}").as_bytes(), b"", 0))
             }
-            txn.finish();
+            _ => {
+                let key = (number - 200 - small_puts).to_string();
+                drop(txn.delete_range(&KeyRange::Single(key.into())));
+            }
         }
+        txn.finish();
     }
     flush(store.reader.backend());
     let hub = Hub::new(Arc::new(store.reader.clone()), WatchOptions::default());
     let (mut stream, mut cx) = (hub.open_stream(), Context::from_waker(Waker::noop()));
-    let (range_end, start_revision) = ("\0".into(), 102);
+    let (range_end, start_revision) = ("\0".into(), 202);
     stream
         .create(WatchCreate { range_end, start_revision, prev_kv: true, ..Default::default() })
         .unwrap();
-    let _ = hub.poll_catch_up(&mut cx);
-    let Poll::Ready(WatchNext::Batch(batch)) = stream.poll_next(&mut cx) else {
-        panic!("no batch")
-    };
-    assert!(matches!(batch.content, WatchContent::Events(events) if events.len() < 5));
+    let mut sizes = Vec::new();
+    for _ in 0..10_000 {
+        let _ = hub.poll_catch_up(&mut cx);
+        while let Poll::Ready(WatchNext::Batch(batch)) = stream.poll_next(&mut cx) {
+            let WatchContent::Events(events) = batch.content else { continue };
+            sizes.push(events.len());
+        }
+    }
+    assert_eq!(sizes.iter().sum::<usize>(), small_puts + 200);
+    sizes
+}
+
+#[test]
+fn a_watch_of_many_deletions_loads_few_previous_values_at_a_time() {
+    assert!(batches_with_previous_values(0)[0] < 5);
+    let after_scan = batches_with_previous_values(3000);
+    assert!(after_scan.last().is_some_and(|size| *size <= 64), "{after_scan:?}");
 }
