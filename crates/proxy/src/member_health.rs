@@ -9,8 +9,7 @@ use std::time::Duration;
 use pintle_api::{Code, Status};
 use pintle_client::{Channel, EndpointHandle, Error, Metadata};
 use pintle_proto::etcdserverpb::RangeRequest;
-use pintle_proto::health::HealthCheckRequest;
-use pintle_proto::{Rpc, rpc};
+use pintle_proto::{Message as _, rpc};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -70,6 +69,7 @@ async fn monitor(member: EndpointHandle, at: usize, all: watch::Sender<Vec<Healt
     let set =
         |health| all.send_if_modified(|all| std::mem::replace(&mut all[at], health) != health);
     let (mut failing_since, mut behind_since) = (Instant::now(), None);
+    let mut next_new_connection = Instant::now();
     loop {
         let on_serving = || {
             member.set_avoided(false);
@@ -87,10 +87,13 @@ async fn monitor(member: EndpointHandle, at: usize, all: watch::Sender<Vec<Healt
         behind_since = is_behind.then(|| behind_since.unwrap_or_else(Instant::now));
         // A watch that moves may find its revision compacted, so that needs a better place: another
         // member, or a new connection, which a balancer can lead to another member.
-        if behind_since.take_if(|since| since.elapsed() >= RECOVERY_TIME).is_some()
-            || (is_lost && error == Error::Timeout && hangs(&member).await)
-        {
+        if behind_since.take_if(|since| since.elapsed() >= RECOVERY_TIME).is_some() {
             member.disconnect();
+        } else if is_lost && !is_behind && Instant::now() >= next_new_connection {
+            if probe(&member.with_own_connection()).await.is_ok() && probe(&member).await.is_err() {
+                member.disconnect();
+            }
+            next_new_connection = Instant::now() + RECOVERY_TIME;
         }
         sleep(if error.is_from_learner() { PROBE_INTERVAL } else { RETRY_DELAY }).await;
     }
@@ -105,9 +108,15 @@ async fn follow(member: &EndpointHandle, on_serving: impl FnOnce()) -> Result<!,
     let probes = async {
         sleep(LEADER_CONFIRMED_AFTER).await;
         on_serving();
+        let mut had_leader = true;
         loop {
             sleep(PROBE_INTERVAL).await;
-            probe(member).await?;
+            match probe(member).await {
+                // One election is no failure.
+                Err(error) if error.is_for_lack_of_leader() && had_leader => had_leader = false,
+                Err(error) => return Err(error),
+                Ok(()) => had_leader = true,
+            }
         }
     };
     tokio::select! {
@@ -121,26 +130,20 @@ fn with_leader() -> Metadata {
     Metadata { require_leader: true, ..Metadata::default() }
 }
 
-/// Checks that a member answers a linearizable read in time. Any status will do: a member refuses a
-/// caller without a login only after it has caught up, and the stream tells of a lasting election.
+/// Checks that a member has a leader, and answers a linearizable read in time on each connection.
+/// Other refusals will do: a member refuses a caller without a login only after it has caught up.
 async fn probe(member: &EndpointHandle) -> Result<(), Error> {
-    ask(member, &RangeRequest { key: "health".into(), count_only: true, ..Default::default() })
-        .await
-}
-
-/// Returns whether a member does not even answer a call that needs no disk.
-async fn hangs(member: &EndpointHandle) -> bool {
-    ask(member, &HealthCheckRequest::default()).await.is_err()
-}
-
-async fn ask<R: Rpc>(member: &EndpointHandle, request: &R) -> Result<(), Error> {
-    let answer = async {
-        let mut call = member.call(R::PATH, &with_leader()).await?;
-        call.send_bytes(&request.encode_to_vec(), true)?;
-        call.single_message_bytes().await
+    let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
+    let answers = async {
+        for mut call in member.call_each(rpc::RANGE.path, &with_leader()).await? {
+            call.send_bytes(&request.encode_to_vec(), true)?;
+            match call.single_message_bytes().await {
+                Err(error) if error.is_for_lack_of_leader() => return Err(error),
+                Ok(_) | Err(Error::Status { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     };
-    match timeout(PROBE_INTERVAL, answer).await.unwrap_or(Err(Error::Timeout)) {
-        Ok(_) | Err(Error::Status { .. }) => Ok(()),
-        Err(error) => Err(error),
-    }
+    timeout(PROBE_INTERVAL, answers).await.unwrap_or(Err(Error::Timeout))
 }

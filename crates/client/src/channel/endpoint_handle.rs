@@ -32,6 +32,25 @@ impl EndpointHandle {
         call.inspect_err(|_| self.subchannel.reset_connection(&connection))
     }
 
+    /// Starts a call on each connection that has room for one, because a balancer can have led them
+    /// to different members. Otherwise like [`EndpointHandle::call`].
+    pub async fn call_each(&self, path: &str, metadata: &Metadata) -> Result<Vec<Call>, Error> {
+        let mut calls = vec![self.call(path, metadata).await?];
+        let others = Vec::from_iter(self.subchannel.of_other_runtimes().values().cloned());
+        let open = others.iter().filter_map(|subchannel| subchannel.open_connection());
+        for connection in Vec::from_iter(open.filter(|connection| connection.has_room())) {
+            // A connection that has just ended is replaced at its next use.
+            calls.extend(connection.call(path, metadata, &self.inner.options).await);
+        }
+        Ok(calls)
+    }
+
+    /// Returns a handle of the same endpoint that shares no connection with the channel.
+    pub fn with_own_connection(&self) -> Self {
+        let subchannel = Subchannel::new(self.subchannel.endpoint.clone());
+        Self { inner: Arc::clone(&self.inner), subchannel }
+    }
+
     /// Keeps the channel's new calls away from this endpoint, unless all are avoided.
     pub fn set_avoided(&self, is_avoided: bool) {
         self.subchannel.is_avoided.store(is_avoided, Ordering::Relaxed);

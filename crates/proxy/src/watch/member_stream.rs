@@ -120,6 +120,8 @@ impl Shared {
                 self.change(|watches| watches.cancel_all(message.clone()));
             }
             sleep(RETRY_DELAY).await;
+            // New watches must not wait for an answer on the stream that has ended.
+            self.change(SharedWatches::restart);
         }
     }
 

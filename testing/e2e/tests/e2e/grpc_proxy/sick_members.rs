@@ -57,6 +57,34 @@ fn watches_and_calls_leave_a_member_whose_disk_hangs() {
 }
 
 #[test]
+fn all_connections_through_a_balancer_leave_a_member_that_hangs() {
+    let pintle = Server::pintle();
+    let mut cluster =
+        Cluster::start_with_sync_faults("proxy-balancer", &[&pintle; 3], &[]).unwrap();
+    let endpoints = [0, 1, 2].map(|at| cluster.member(at).endpoint()).join(",");
+    let balancer = Proxy::gateway(&pintle, &endpoints).unwrap();
+    let proxy = Proxy::grpc(&pintle, &balancer.address().to_string(), &[]).unwrap();
+    let clients = [(); 6].map(|()| Client::connect_to(proxy.address()).unwrap());
+    let read = |client: &Client| {
+        client.block_on(async |grpc| {
+            let reply = tokio::time::timeout(Duration::from_secs(2), grpc.call(&get("k"))).await;
+            Some(reply.ok()?.ok()?.header?.member_id)
+        })
+    };
+    let read_all = || clients.iter().map(read).collect::<Option<Vec<_>>>();
+    let used = wait_until(TIMEOUT, read_all).expect("all clients read");
+    // The watch has the connection of the first runtime, and the reads have the others.
+    let mut watch = clients[0].block_on(async |grpc| WatchStream::open(grpc).await);
+    clients[0].block_on(async |_| watch.create(on_key("k")).await);
+    let watched = || (0..3).find(|at| watchers_at(cluster.member(*at)) > 0.5);
+    let watched = wait_until(TIMEOUT, watched).expect("a member has the watch");
+    let id = |at| cluster.call_until_ok(at, &get("k")).unwrap().header.unwrap().member_id;
+    let sick = (0..3).find(|at| *at != watched && used.contains(&id(*at))).unwrap_or(watched);
+    cluster.pause(sick).unwrap();
+    wait_until(GUARANTEE, read_all).expect("all clients read again");
+}
+
+#[test]
 fn a_watch_that_requires_a_leader_ends_if_all_members_hang() {
     let (_temp_dir, member, proxy) = super::start_with_proxy(&Server::pintle(), &[]);
     Client::connect_to(proxy.address()).unwrap().block_on(async |grpc| {
