@@ -13,6 +13,7 @@ use pintle_config::options::{
 };
 use pintle_config::sources::{QUOTED_VALUE, Sources};
 use pintle_server::program::{certificate_problems, check_healing_files, file_problems};
+use serde_json::{Map, json};
 
 use crate::empty_start;
 use crate::run::print;
@@ -40,16 +41,6 @@ pub(crate) fn run(
             }
         }
     }
-    let mut text = String::new();
-    if problems.is_empty() {
-        let rows = OPTIONS.iter().filter(|row| row.group != Group::Hidden);
-        let (set, unset): (Vec<_>, Vec<_>) =
-            rows.partition(|row| sources.settings.source(row.name) != Source::Default);
-        for (heading, rows) in [("Settings", set), ("Defaults", unset)] {
-            let lines = rows.iter().map(|row| setting_line(&sources.settings, row));
-            push_section(&mut text, heading, lines.collect());
-        }
-    }
     let mut ignored = ignored_settings(&sources);
     ignored.extend(unused_flags_and_variables(
         &sources.settings,
@@ -57,7 +48,6 @@ pub(crate) fn run(
         old_flags,
         variables,
     ));
-    push_section(&mut text, "Ignored", ignored);
     let warnings = check(&sources.settings).warnings.into_iter().map(|warning| {
         let value = warning.field.map(|(_, value)| format!(": {value}")).unwrap_or_default();
         format!("{}{value}", warning.message)
@@ -69,12 +59,53 @@ pub(crate) fn run(
         _ => None,
     });
     let warnings = quoted_values.chain(warnings).chain(certificate_warnings);
-    push_section(&mut text, "Warnings", warnings.collect());
+    let print = if sources.settings.checks_as_json { print_json } else { print_text };
+    print(&sources.settings, ignored, warnings.collect(), &problems);
+    if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn shown_options() -> impl Iterator<Item = &'static OptionRow> {
+    OPTIONS.iter().filter(|row| row.group != Group::Hidden)
+}
+
+fn print_text(
+    settings: &Settings,
+    ignored: Vec<String>,
+    warnings: Vec<String>,
+    problems: &[Finding],
+) {
+    let mut text = String::new();
+    if problems.is_empty() {
+        let (set, unset): (Vec<_>, Vec<_>) =
+            shown_options().partition(|row| settings.source(row.name) != Source::Default);
+        for (heading, rows) in [("Settings", set), ("Defaults", unset)] {
+            let lines = rows.iter().map(|row| setting_line(settings, row));
+            push_section(&mut text, heading, lines.collect());
+        }
+    }
+    push_section(&mut text, "Ignored", ignored);
+    push_section(&mut text, "Warnings", warnings);
     print(&text);
-    for problem in &problems {
+    for problem in problems {
         eprintln!("{problem}");
     }
-    if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn print_json(
+    settings: &Settings,
+    ignored: Vec<String>,
+    warnings: Vec<String>,
+    problems: &[Finding],
+) {
+    let values =
+        shown_options().map(|it| (it.name.into(), effective_value(settings, it.name).into()));
+    let problems = problems.iter().map(|problem| {
+        let text = problem.clone().with_advice(None).to_string();
+        json!({ "text": text, "advice": problem.advice })
+    });
+    let (values, problems) = (Map::from_iter(values), Vec::from_iter(problems));
+    let report = json!({ "settings": values, "ignored": ignored, "warnings": warnings, "problems": problems });
+    print(&format!("{report}\n"));
 }
 
 fn push_section(text: &mut String, heading: &str, lines: Vec<String>) {

@@ -59,6 +59,7 @@ fn parse_flag(argument: &OsStr, following: &[OsString], settings: &mut Settings)
     }
     if name == "check-config" {
         settings.check_only = true;
+        settings.checks_as_json = value.is_some_and(|value| value == "json");
         return Some(0);
     }
     if let Some(consumed) = parse_old_flag(name, value, following, settings) {

@@ -25,7 +25,7 @@ Usage:
     are then ignored. etcd's durations in the file are whole nanoseconds.
 
   {program} --check-config [flags]
-    Check the options, print their values or the errors, and exit.
+    Check the options, print their values or the errors, and exit. --check-config=json prints JSON.
 
   {program} gateway
     Forward TCP connections to the members; `{program} gateway start --help` has its flags.

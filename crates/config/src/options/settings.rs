@@ -48,6 +48,8 @@ pub struct Settings {
     lines: BTreeMap<&'static str, u64>,
     /// `--check-config` was given.
     pub check_only: bool,
+    /// `--check-config=json` was given.
+    pub checks_as_json: bool,
 }
 
 /// Keys of `client-transport-security` without a flag.
@@ -75,6 +77,7 @@ impl Settings {
             invalid: BTreeSet::new(),
             lines: BTreeMap::new(),
             check_only: false,
+            checks_as_json: false,
         }
     }
 
