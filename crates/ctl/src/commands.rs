@@ -26,6 +26,7 @@ mod options;
 mod put;
 #[cfg(test)]
 mod requests;
+mod restart;
 mod role;
 mod session;
 pub(crate) mod signals;
@@ -141,7 +142,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
 pub(crate) static OWN_PROGRAM: Program<Run> = Program {
     root: Command {
         usage: "pintle",
-        commands: &[grant::COMMAND, status::COMMAND],
+        commands: &[grant::COMMAND, status::COMMAND, restart::COMMAND],
         ..Command::EMPTY
     },
     examples: include_str!("commands/own_examples.txt"),

@@ -165,6 +165,14 @@ impl Context {
         }
     }
 
+    /// Replaces the endpoints, for a command that finds them itself. The user stays, so that the
+    /// password is read only once.
+    pub(crate) async fn set_endpoints(&mut self, endpoints: &[String]) -> Result<(), Error> {
+        self.settings().await?;
+        self.settings.as_mut().expect("they were just read").set_endpoints(endpoints);
+        Ok(())
+    }
+
     /// Returns the time `--command-timeout` from now.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + self.flags().duration("command-timeout").to_std()

@@ -74,6 +74,11 @@ impl Settings {
         self.options.max_receive_bytes = bytes;
     }
 
+    pub(crate) fn set_endpoints(&mut self, endpoints: &[String]) {
+        self.endpoints = endpoints.to_vec();
+        self.options.endpoints = endpoints.to_vec();
+    }
+
     /// Creates a client for some endpoints.
     pub(crate) fn client(&self, endpoints: &[String]) -> Result<ClusterClient, Error> {
         let options = ChannelOptions { endpoints: endpoints.to_vec(), ..self.options.clone() };

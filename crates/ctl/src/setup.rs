@@ -34,7 +34,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
 };
 
 /// Returns a function that adds a path to an error of the system.
-fn at(path: &Path) -> impl Fn(std::io::Error) -> Error {
+pub(crate) fn at(path: &Path) -> impl Fn(std::io::Error) -> Error {
     |error| Error::failed(format!("{}: {}", path.display(), pintle_goformat::os_error_text(&error)))
 }
 

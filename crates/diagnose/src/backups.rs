@@ -18,21 +18,23 @@ pub(crate) fn find_absence(cluster: &Cluster) -> Option<Finding> {
     (has_pintle && findings(cluster).is_empty()).then(|| Finding::info(text))
 }
 
-/// Returns the age of the newest backup, and whether any target has a problem.
-pub(crate) fn summary(cluster: &Cluster) -> String {
-    let findings = findings(cluster);
+/// Returns the age of the newest backup that a running member has made.
+pub(crate) fn age_seconds(cluster: &Cluster) -> Option<u64> {
     let members = cluster.answering().map(|(state, _)| &state.metrics);
     let times = members.flat_map(|metrics| metrics.values("pintle_backup_last_timestamp_seconds"));
     let newest = times.fold(0.0, f64::max);
-    let age = (cluster.now as f64 - newest).max(0.0);
-    if findings.is_empty() {
-        "no member that answers has --backup-url".to_owned()
-    } else if newest == 0.0 {
-        "nothing from the running members yet".to_owned()
-    } else if findings.iter().all(|finding| finding.severity == Severity::Info) {
-        format!("{age:.0} s old")
-    } else {
-        format!("{age:.0} s old, and has a PROBLEM")
+    (newest > 0.0).then(|| (cluster.now as f64 - newest).round() as u64)
+}
+
+/// Returns the age of the newest backup, and whether any target has a problem.
+pub(crate) fn summary(cluster: &Cluster) -> String {
+    let findings = findings(cluster);
+    let is_well = findings.iter().all(|finding| finding.severity == Severity::Info);
+    match age_seconds(cluster) {
+        _ if findings.is_empty() => "no member that answers has --backup-url".to_owned(),
+        None => "nothing from the running members yet".to_owned(),
+        Some(age) if is_well => format!("{age} s old"),
+        Some(age) => format!("{age} s old, and has a PROBLEM"),
     }
 }
 

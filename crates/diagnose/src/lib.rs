@@ -23,10 +23,12 @@ mod key_usage;
 mod members;
 mod metrics;
 mod overview;
+mod overview_json;
 mod peer_ports;
 mod prefixes;
 mod probe;
 mod remedies;
+mod restart;
 mod settings;
 mod speed;
 mod storage;
@@ -50,6 +52,7 @@ pub use backups::MAX_BACKUP_OVERDUE_SECONDS;
 pub use certificates::certificates_in_use;
 pub use metrics::Metrics;
 pub use probe::{Checks, EndpointState, Error, examine, survey};
+pub use restart::Stop;
 
 /// Applies all rules. Among findings of one severity, the more important ones come first.
 pub fn findings(cluster: &Cluster) -> Vec<Finding> {
@@ -134,6 +137,20 @@ impl Cluster {
         self.endpoints.iter().filter_map(|state| Some((state, state.status.as_ref()?)))
     }
 
+    /// Returns an endpoint of each member that was asked, with that of one member first.
+    pub fn endpoints_beginning_with(&self, first: &Member) -> Vec<String> {
+        let mut states = Vec::from_iter(self.endpoints.iter().filter(|it| it.member_id.is_some()));
+        states.sort_by_key(|state| state.member_id != Some(first.id));
+        states.into_iter().map(|state| state.endpoint.clone()).collect()
+    }
+
+    /// Returns whether no member reports its status, and one refuses the caller.
+    pub fn refuses_login(&self) -> bool {
+        let mut absences = self.endpoints.iter().flat_map(|state| &state.absence);
+        self.answering().next().is_none()
+            && absences.any(|absence| matches!(absence, Absence::RefusesLogin { .. }))
+    }
+
     fn state_of(&self, member: &Member) -> Option<&EndpointState> {
         self.endpoints.iter().find(|state| state.member_id == Some(member.id))
     }
@@ -161,7 +178,7 @@ impl Cluster {
     }
 
     /// Returns an endpoint with a quorum behind it.
-    fn working_endpoint(&self) -> Option<&str> {
+    pub fn working_endpoint(&self) -> Option<&str> {
         let reading = self.endpoints.iter().filter(|state| matches!(state.read, Some(Ok(_))));
         let best = reading.min_by_key(|state| (!state.works(), state.has_lost_log()));
         best.map(|state| state.endpoint.as_str())

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pintle_goformat::human_bytes;
 use pintle_print::finding::Severity;
-use pintle_proto::etcdserverpb::Member;
+use pintle_proto::etcdserverpb::{Member, StatusResponse};
 
 use crate::{Cluster, backups, way_back};
 
@@ -74,28 +74,43 @@ impl Cluster {
         let name = shorten(&self.name(member.id), NAME_WIDTH);
         let address = member.client_urls.first().and_then(|url| url.split("://").last());
         let address = shorten(address.unwrap_or("-"), ADDRESS_WIDTH);
+        let state = self.state_name(member).to_owned();
         let Some(status) = self.status_of(member) else {
-            let state = match self.absence_of(member) {
-                Some(absence) => absence.state(),
-                None if member.name.is_empty() => "not started",
-                None => "not asked",
-            };
-            return [name, address, state.into(), String::new(), String::new()];
+            return [name, address, state, String::new(), String::new()];
         };
-        let role = match self.leader() {
-            _ if member.is_learner => "learner",
-            Some(id) if id == member.id => "leader",
-            Some(_) if status.leader != 0 => "follower",
-            _ => "no leader",
-        };
-        let newest = self.answering().map(|(_, status)| status.raft_applied_index).max();
-        let lag = newest.unwrap_or_default() - status.raft_applied_index;
         let used = human_bytes(status.db_size.unsigned_abs());
         let space = match status.db_size_quota {
             quota @ 1.. => format!("{used} of {}", human_bytes(quota.unsigned_abs())),
             _ => used,
         };
-        [name, address, role.into(), lag.to_string(), space]
+        [name, address, state, self.lag(status).to_string(), space]
+    }
+
+    /// Returns the role of a member, or the reason why it reports no status.
+    pub(crate) fn state_name(&self, member: &Member) -> &'static str {
+        let Some(status) = self.status_of(member) else {
+            return match self.absence_of(member) {
+                Some(absence) => absence.state(),
+                None if member.name.is_empty() => "not started",
+                None => "not asked",
+            };
+        };
+        match self.leader() {
+            _ if member.is_learner => "learner",
+            Some(id) if id == member.id => "leader",
+            Some(_) if status.leader != 0 => "follower",
+            _ => "no leader",
+        }
+    }
+
+    /// Returns the number of log entries by which a member is behind.
+    pub(crate) fn lag(&self, status: &StatusResponse) -> u64 {
+        let newest = self.answering().map(|(_, status)| status.raft_applied_index).max();
+        newest.unwrap_or_default() - status.raft_applied_index
+    }
+
+    pub(crate) fn alarm_names(&self) -> BTreeSet<&'static str> {
+        self.alarms.iter().map(|alarm| alarm.alarm().as_str_name()).collect()
     }
 
     fn describe_leader(&self) -> String {
@@ -110,8 +125,7 @@ impl Cluster {
     }
 
     fn describe_alarms(&self) -> String {
-        let names: BTreeSet<_> =
-            self.alarms.iter().map(|alarm| alarm.alarm().as_str_name()).collect();
+        let names = self.alarm_names();
         match (names.is_empty(), self.leader()) {
             (true, Some(_)) => "none".to_owned(),
             (true, None) => "unknown without a leader".to_owned(),

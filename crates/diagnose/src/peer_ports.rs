@@ -14,29 +14,31 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
 
 /// Finds members that replicate over their own connections, but accept none.
 pub(crate) fn closed(cluster: &Cluster) -> Vec<Finding> {
+    let listed = cluster.members().iter().filter(|it| peer_url_mismatch(cluster, it).is_none());
+    listed.filter_map(|member| closed_port(cluster, member)).collect()
+}
+
+/// Finds that others cannot connect to a member.
+pub(crate) fn closed_port(cluster: &Cluster, member: &Member) -> Option<Finding> {
     // A member without a leader has a finding of its own.
     let replicating = || cluster.answering().filter(|(_, status)| status.leader != 0);
-    let finding = |member: &Member| {
-        replicating().find(|(state, _)| state.member_id == Some(member.id))?;
-        // etcd also counts the connections that it has accepted.
-        let witnesses = replicating().filter(|(state, status)| {
-            let may_send = !(status.is_learner && member.is_learner);
-            let is_other = state.member_id != Some(member.id) && state.metrics.knows(member.id);
-            state.metrics.is_pintle() && is_other && may_send
-        });
-        let failing = witnesses.filter(|(state, _)| !state.metrics.is_connected_to(member.id));
-        let names = cluster.names(failing.filter_map(|(state, _)| state.member_id))?;
-        let (name, urls) = (cluster.name(member.id), member.peer_urls.join(","));
-        let text = format!(
-            "{names} cannot connect to {name} at its peer URL {urls}, so it may get no snapshot, \
-             and cannot be a good leader"
-        );
-        let remedy = "check its --listen-peer-urls, the firewall and the peer certificates. The \
-                      others log the reason as `prober detected unhealthy status`";
-        Some(Finding::warning(text, remedy))
-    };
-    let listed = cluster.members().iter().filter(|it| peer_url_mismatch(cluster, it).is_none());
-    listed.filter_map(finding).collect()
+    replicating().find(|(state, _)| state.member_id == Some(member.id))?;
+    // etcd also counts the connections that it has accepted.
+    let witnesses = replicating().filter(|(state, status)| {
+        let may_send = !(status.is_learner && member.is_learner);
+        let is_other = state.member_id != Some(member.id) && state.metrics.knows(member.id);
+        state.metrics.is_pintle() && is_other && may_send
+    });
+    let failing = witnesses.filter(|(state, _)| !state.metrics.is_connected_to(member.id));
+    let names = cluster.names(failing.filter_map(|(state, _)| state.member_id))?;
+    let (name, urls) = (cluster.name(member.id), member.peer_urls.join(","));
+    let text = format!(
+        "{names} cannot connect to {name} at its peer URL {urls}, so it may get no snapshot, and \
+         cannot be a good leader"
+    );
+    let remedy = "check its --listen-peer-urls, the firewall and the peer certificates. The others \
+                  log the reason as `prober detected unhealthy status`";
+    Some(Finding::warning(text, remedy))
 }
 
 /// Returns whether the metrics list connections between members, but none to this one.

@@ -3,21 +3,23 @@
 mod auth_limits;
 mod limits;
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use pintle_print::finding::Finding;
 
 use crate::Cluster;
 use crate::versions::{Release, Version};
 use crate::way_back::downgrade_target;
+pub use crate::way_back::{is_about_to_rise, obstacles_to_return, obstacles_to_swap};
+
+/// The values of `--max-cluster-version`.
+const HELD_VERSIONS: RangeInclusive<Version> = Version(3, 4)..=Version::PINTLE;
 
 /// Returns the limits that apply to the members, and what to do about the cluster version.
 pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = limits::findings(cluster);
-    let versions = cluster.answering().filter_map(|(_, status)| Version::parse(&status.version));
-    let Some(oldest) = versions.min() else { return findings };
-    let target = cluster.answering().find_map(|(_, status)| downgrade_target(status));
-    let expected = target.unwrap_or(oldest);
+    let Some(oldest) = oldest_release(cluster) else { return findings };
+    let expected = target_of_downgrade(cluster).unwrap_or(oldest);
     let version = cluster.version().unwrap_or(expected);
     let has_pintle = cluster.answering().any(|(state, _)| state.metrics.is_pintle());
     if version > Version::PINTLE {
@@ -32,12 +34,32 @@ pub fn findings(cluster: &Cluster) -> Vec<Finding> {
             "wait until it has changed, for which all members must run",
         ));
     }
-    // Without metrics, pintle looks like etcd 3.7, whatever version it holds.
-    let stored = cluster.answering().filter_map(|(_, it)| Version::parse(&it.storage_version));
-    let is_known = cluster.version().is_some() || version < Version::PINTLE;
-    let to_hold = if is_known { Some(version) } else { stored.min().filter(|it| it.1 >= 6) };
-    findings.extend(to_hold.and_then(|version| line_to_add(&version.to_string())));
+    findings.extend(version_to_hold(cluster).and_then(|version| line_to_add(&version)));
     findings
+}
+
+fn oldest_release(cluster: &Cluster) -> Option<Version> {
+    cluster.answering().filter_map(|(_, status)| Version::parse(&status.version)).min()
+}
+
+fn target_of_downgrade(cluster: &Cluster) -> Option<Version> {
+    cluster.answering().find_map(|(_, status)| downgrade_target(status))
+}
+
+/// Returns the cluster's version, such as `3.5`, if `--max-cluster-version` can hold it.
+pub fn version_to_hold(cluster: &Cluster) -> Option<String> {
+    // Without metrics, pintle looks like etcd 3.7, whatever version it holds.
+    let expected = target_of_downgrade(cluster).or(oldest_release(cluster));
+    let stored = cluster.answering().filter_map(|(_, it)| Version::parse(&it.storage_version));
+    let version = (cluster.version())
+        .or(expected.filter(|version| *version < Version::PINTLE))
+        .or(stored.min().filter(|version| version.1 >= 6))?;
+    HELD_VERSIONS.contains(&version).then(|| version.to_string())
+}
+
+/// Returns whether a text names a later minor version than another.
+pub fn is_newer(version: &str, other: &str) -> bool {
+    Version::parse(version) > Version::parse(other)
 }
 
 /// Returns the setting that holds a cluster version, if there is one for it.
@@ -47,7 +69,7 @@ pub fn line_to_add(cluster_version: &str) -> Option<Finding> {
         "so that etcd {version} can return at any time, give each member this variable before the \
          swap: ETCD_MAX_CLUSTER_VERSION={version}"
     );
-    (Version(3, 4)..=Version::PINTLE).contains(&version).then(|| Finding::info(text))
+    HELD_VERSIONS.contains(&version).then(|| Finding::info(text))
 }
 
 /// Returns the members that answer and run etcd before 3.`minor`, each with its version.

@@ -2,6 +2,7 @@
 
 mod absences;
 mod reports;
+mod restarts;
 mod takeover;
 
 use std::time::Duration;

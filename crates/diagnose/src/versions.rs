@@ -3,6 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 
+use pintle_proto::etcdserverpb::Member;
+
 use crate::{Cluster, EndpointState};
 
 /// Major, minor and patch version.
@@ -63,6 +65,11 @@ impl EndpointState {
 }
 
 impl Cluster {
+    /// Returns whether a member answers, and [may be pintle](EndpointState::may_be_pintle).
+    pub fn may_run_pintle(&self, member: &Member) -> bool {
+        self.state_of(member).is_some_and(EndpointState::may_be_pintle)
+    }
+
     /// Returns the highest cluster version that a member has in its metrics.
     pub(crate) fn version(&self) -> Option<Version> {
         let samples = self.answering().flat_map(|(state, _)| {

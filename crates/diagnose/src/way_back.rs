@@ -1,6 +1,6 @@
 //! The version of etcd to which a cluster can return, and what stands in the way.
 
-use pintle_print::finding::Finding;
+use pintle_print::finding::{Finding, Severity};
 use pintle_proto::etcdserverpb::StatusResponse;
 
 use crate::versions::Version;
@@ -11,6 +11,58 @@ struct Obstacle {
     /// The sentence for `status`.
     summary: &'static str,
     finding: Finding,
+}
+
+/// Returns the oldest version of etcd that can run in the cluster, if one is known.
+pub(crate) fn version(cluster: &Cluster) -> Option<Version> {
+    let version = cluster.version().filter(|version| *version > Version(3, 0))?;
+    // After a downgrade, the db files follow the cluster version a moment later.
+    let stored = cluster.answering().filter_map(|(_, it)| Version::parse(&it.storage_version));
+    (version <= Version(3, 5) || !has_v2(cluster)).then(|| stored.fold(version, Version::max))
+}
+
+/// Returns the reasons against putting this version of etcd in the place of a member. For a member
+/// that does not serve, a doubt is no reason.
+pub fn obstacles_to_return(cluster: &Cluster, etcd: &str, serves: bool) -> Vec<Finding> {
+    let reason = match version(cluster) {
+        Some(oldest) if Some(oldest) > Version::parse(etcd) => {
+            Some(format!("the cluster's version is {oldest}"))
+        }
+        None if serves => Some("`pintle status` names no version that can".to_owned()),
+        _ => None,
+    };
+    let refusal = reason.map(|reason| {
+        let remedy = "see the other ways back in docs/start/takeover.md";
+        Finding::error(format!("etcd {etcd} cannot return, because {reason}"), remedy)
+    });
+    let conditions = [space(cluster), checkpoints(cluster)].into_iter().flatten();
+    let warnings = conditions.map(|it| Finding { severity: Severity::Warning, ..it.finding });
+    refusal.into_iter().chain(warnings).collect()
+}
+
+/// Returns the reasons why the swap of a further member could close the way back.
+pub fn obstacles_to_swap(cluster: &Cluster) -> Option<Finding> {
+    let Some(version) = crate::takeover::version_to_hold(cluster) else {
+        let text = "the cluster's version is unknown, or is not one of 3.4 to 3.7";
+        return Some(Finding::error(text, "swap the members by hand: see docs/start/takeover.md"));
+    };
+    let finding = may_rise(cluster, Version::parse(&version)?)?.finding;
+    Some(Finding { severity: Severity::Error, ..finding })
+}
+
+/// Returns whether nothing holds the cluster at its old version any more.
+pub fn is_about_to_rise(cluster: &Cluster) -> bool {
+    let is_free = |state: &EndpointState| {
+        let has_downgrade = state.status.as_ref().and_then(downgrade_target).is_some();
+        let is_held = state.max_cluster_version().is_some() || serves_v2(state) || has_downgrade;
+        state.metrics.is_pintle() && !is_held
+    };
+    let all_are_free = cluster.members().iter().all(|it| cluster.state_of(it).is_some_and(is_free));
+    all_are_free && cluster.version().is_some_and(|version| version < Version::PINTLE)
+}
+
+fn has_v2(cluster: &Cluster) -> bool {
+    pintles_where(cluster, |state, _| serves_v2(state)).is_some()
 }
 
 /// Returns the lines of `status`; `None` if only etcd answers.
@@ -29,15 +81,14 @@ pub(crate) fn summary(cluster: &Cluster) -> Option<Vec<String>> {
             .then(|| vec![text.to_owned()]);
     };
     pintles_where(cluster, |_, _| true)?;
-    let has_v2 = pintles_where(cluster, |state, _| serves_v2(state)).is_some();
-    if version > Version(3, 5) && has_v2 {
+    let Some(oldest) = self::version(cluster) else {
         return Some(vec![format!("not possible, because etcd {version} has no v2 API")]);
-    }
-    // After a downgrade, the db files follow the cluster version a moment later.
-    let stored = cluster.answering().filter_map(|(_, it)| Version::parse(&it.storage_version));
-    let reason =
-        if has_v2 { ". The version cannot rise while a member has --enable-v2." } else { "" };
-    let mut lines = vec![format!("to etcd {}{reason}", stored.fold(version, Version::max))];
+    };
+    let reason = match has_v2(cluster) {
+        true => ". The version cannot rise while a member has --enable-v2.",
+        false => "",
+    };
+    let mut lines = vec![format!("to etcd {oldest}{reason}")];
     lines.extend(obstacles(cluster, version).iter().map(|it| it.summary.to_owned()));
     Some(lines)
 }

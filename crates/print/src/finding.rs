@@ -91,7 +91,8 @@ impl Findings {
         self.0.iter().map(|finding| format!("{finding}\n")).collect()
     }
 
-    pub(crate) fn json_array(&self) -> String {
+    /// Returns the findings as an array of objects.
+    pub fn json_array(&self) -> String {
         json::array(self.0.iter().map(|finding| {
             Object::new()
                 .string("severity", &finding.severity.to_string())

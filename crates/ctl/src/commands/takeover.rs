@@ -3,7 +3,11 @@
 
 mod certificates;
 mod options;
+mod plan;
+mod record;
 mod replay;
+mod server_report;
+mod service;
 
 use std::path::Path;
 
@@ -22,35 +26,43 @@ pub(super) const COMMAND: Command = Command {
     usage: "takeover <subcommand>",
     short: "Checks before pintle replaces etcd",
     group: MAINTENANCE,
-    commands: &[Command {
-        usage: "check [options]",
-        short: "Reports what to change before pintle replaces etcd, or before an upgrade of etcd",
-        flags: &[
-            flag(
-                "data-dir",
-                FlagKind::Path,
-                "",
-                "examine the data directory of a stopped member instead of a cluster",
-            ),
-            flag(
-                "flags-from",
-                FlagKind::Path,
-                "",
-                "also check the options of a running etcd (/proc/PID), or those in a config file, \
+    commands: &[
+        Command {
+            usage: "check [options]",
+            short: "Reports what to change before pintle replaces etcd, or before an upgrade of etcd",
+            flags: &[
+                flag(
+                    "data-dir",
+                    FlagKind::Path,
+                    "",
+                    "examine the data directory of a stopped member instead of a cluster",
+                ),
+                flag(
+                    "flags-from",
+                    FlagKind::Path,
+                    "",
+                    "also check the options of a running etcd (/proc/PID), or those in a config file, \
                  an environment file, a command line, a systemd unit or a Kubernetes manifest",
-            ),
-            flag(
-                "replay",
-                FlagKind::Path,
-                "",
-                "instead, apply the log in --wal-dir to a copy of this snapshot, and compare the \
+                ),
+                flag(
+                    "replay",
+                    FlagKind::Path,
+                    "",
+                    "instead, apply the log in --wal-dir to a copy of this snapshot, and compare the \
                  result with etcd, or with the db file in --data-dir",
-            ),
-            flag("wal-dir", FlagKind::Path, "", "directory of the log, if it is not in --data-dir"),
-        ],
-        run: Some(|context| Box::pin(check(context))),
-        ..Command::EMPTY
-    }],
+                ),
+                flag(
+                    "wal-dir",
+                    FlagKind::Path,
+                    "",
+                    "directory of the log, if it is not in --data-dir",
+                ),
+            ],
+            run: Some(|context| Box::pin(check(context))),
+            ..Command::EMPTY
+        },
+        plan::COMMAND,
+    ],
     ..Command::EMPTY
 };
 

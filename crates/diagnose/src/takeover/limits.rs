@@ -1,5 +1,5 @@
-//! The limits of a takeover from each release of etcd. The tables in `docs/start/takeover.md` are
-//! generated from this one and from `auth_limits`.
+//! The limits of a takeover from each release of etcd. The tables in the manual are generated from
+//! this one and from `auth_limits`.
 
 use std::ops::Range;
 
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_in_the_guide_has_all_limits() {
+    fn the_reference_has_all_limits() {
         let mut table = String::new();
         for (title, limits) in [("limit", LIMITS), ("limit with authentication", AUTH_LIMITS)] {
             table += &format!("\n| etcd | {title} | what to do |\n|---|---|---|\n");
@@ -163,6 +163,10 @@ mod tests {
                 table += &format!("| {releases} | {text} | {remedy} |\n");
             }
         }
-        pintle_testkit::check_generated_page("docs/start/takeover.md", "pintle-diagnose", &table);
+        pintle_testkit::check_generated_page(
+            "docs/reference/takeover-limits.md",
+            "pintle-diagnose",
+            &table,
+        );
     }
 }

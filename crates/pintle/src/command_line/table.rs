@@ -43,7 +43,7 @@ pub(super) const TASKS: [(&str, &[&str], &[&str]); 8] = [
     (
         "Manage a cluster",
         &["member", "user"],
-        &["role", "auth", "compaction", "defrag", "move-leader", "downgrade"],
+        &["role", "auth", "compaction", "defrag", "move-leader", "downgrade", "restart"],
     ),
     ("Back up and restore", &["snapshot", "backup", "undelete"], &["history"]),
     (

@@ -15,6 +15,7 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use pintle_cli::program::shell_words;
 use pintle_print::finding::{Finding, Severity};
 
+use super::server_report::{REFUSED, ServerReport};
 use crate::Error;
 
 /// The options in a file.
@@ -28,7 +29,6 @@ enum Options {
     Flags(Vec<String>),
 }
 
-const REFUSED: &str = "option refused";
 /// The way to check all options, however they reach etcd.
 const USE_PROCESS: &str = "while etcd runs, use --flags-from=/proc/$(pidof etcd)";
 
@@ -41,8 +41,8 @@ pub(super) fn check(path: &Path) -> Result<Vec<Finding>, Error> {
     })
 }
 
-/// Checks the arguments and the variables with which a process was started.
-fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
+/// Lets the server read the arguments and the variables with which a process was started.
+pub(super) fn of_process(dir: &Path) -> io::Result<ServerReport> {
     let not_etcd =
         || io::Error::other("this is not an etcd process: look for one with `pidof etcd`");
     if !dir.join("environ").exists() {
@@ -59,7 +59,11 @@ fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
         let mut parts = variable.splitn(2, |byte| *byte == b'=').map(OsStr::from_bytes);
         server.envs(parts.next().zip(parts.next()));
     }
-    let mut findings = run(&mut server)?;
+    ServerReport::of(&mut server)
+}
+
+fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
+    let mut findings = of_process(dir)?.findings();
     if fs::read_link(dir.join("ns/mnt")).ok() != fs::read_link("/proc/self/ns/mnt").ok() {
         for finding in findings.iter_mut().filter(|it| it.text.contains("no such file")) {
             let text = finding.text.replace(REFUSED, "not all options were checked");
@@ -70,7 +74,7 @@ fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
 }
 
 /// The arguments of other programs, such as a shell or `docker run`, are not those of etcd.
-fn is_server(program: &str) -> bool {
+pub(super) fn is_server(program: &str) -> bool {
     let name = program.rsplit('/').next().unwrap_or_default();
     name.contains("etcd") || name.contains("pintle")
 }
@@ -81,7 +85,7 @@ fn is_of_server(variable: &[u8]) -> bool {
     name.get(..5).is_some_and(|prefix| prefix.eq_ignore_ascii_case(b"ETCD_"))
 }
 
-fn split_at_zeros(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn split_at_zeros(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.trim_suffix(&[0]).split(|byte| *byte == 0)
 }
 
@@ -155,7 +159,7 @@ fn check_some_flags(flags: &[String], source: &str) -> io::Result<Vec<Finding>> 
 fn server_command() -> io::Result<Command> {
     // The server is this program, whatever name it is called by.
     let mut server = Command::new(std::env::current_exe()?);
-    server.arg0("pintle").arg("--check-config");
+    server.arg0("pintle").arg("--check-config=json");
     for (name, _) in std::env::vars_os() {
         if is_of_server(name.as_encoded_bytes()) {
             server.env_remove(name);
@@ -165,50 +169,7 @@ fn server_command() -> io::Result<Command> {
 }
 
 fn run(server: &mut Command) -> io::Result<Vec<Finding>> {
-    let output = server.output()?;
-    let mut findings = problems(&String::from_utf8_lossy(&output.stderr));
-    findings.extend(notices(&String::from_utf8_lossy(&output.stdout)));
-    if !output.status.success() && findings.is_empty() {
-        findings.push(Finding::error("the server cannot check the options", ""));
-    }
-    Ok(findings)
-}
-
-/// Returns an error for each problem that the server has printed. Advice is on the following,
-/// indented line.
-fn problems(text: &str) -> Vec<Finding> {
-    let mut findings: Vec<Finding> = Vec::new();
-    for line in text.lines() {
-        match findings.last_mut().filter(|_| line.starts_with(' ')) {
-            Some(finding) => finding.remedy = line.trim().to_owned(),
-            None => findings.push(Finding::error(format!("{REFUSED}: {line}"), "")),
-        }
-    }
-    findings
-}
-
-/// Returns the warnings that the server has printed, and the settings that it ignores.
-fn notices(text: &str) -> Vec<Finding> {
-    let (mut section, mut findings) = ("", Vec::new());
-    for line in text.lines() {
-        let Some(setting) = line.strip_prefix("  ") else {
-            section = line;
-            continue;
-        };
-        let text = match section {
-            "Ignored:" => format!("option without effect: {setting}"),
-            // The old etcd may not know the new name of a flag, and pintle can share a port.
-            "Warnings:"
-                if setting.contains("is applied;") || setting.contains("on single port") =>
-            {
-                continue;
-            }
-            "Warnings:" => format!("option: {setting}"),
-            _ => continue,
-        };
-        findings.push(Finding::warning(text, ""));
-    }
-    findings
+    Ok(ServerReport::of(server)?.findings())
 }
 
 impl Options {
@@ -291,25 +252,5 @@ mod tests {
         ] {
             assert_eq!(Options::read(text), expected, "{text}");
         }
-    }
-
-    #[test]
-    fn reads_the_output_of_the_server() {
-        let findings =
-            problems("flag provided but not defined: -debug\n    use --log-level\nbad\n");
-        let first = "option refused: flag provided but not defined: -debug";
-        assert_eq!(
-            findings,
-            [Finding::error(first, "use --log-level"), Finding::error("option refused: bad", "")]
-        );
-        let findings =
-            notices("Settings:\n  name=x\nIgnored:\n  foo (line 3)\nWarnings:\n  slow\n");
-        assert_eq!(
-            findings,
-            [
-                Finding::warning("option without effect: foo (line 3)", ""),
-                Finding::warning("option: slow", "")
-            ]
-        );
     }
 }
