@@ -29,6 +29,7 @@ const STEPS: &[(&str, Step)] = &[
     ("c", |ci| ci.lint("c")),
     ("java", |ci| ci.lint("java")),
     ("rust", |ci| ci.lint("rust")),
+    ("ansible-lint", |ci| ci.lint("ansible")),
     ("workflows", |ci| ci.tool("actionlint", "-no-color")),
     ("deny", |ci| ci.tool("cargo-deny", "check bans licenses sources")),
     ("advisories", |ci| ci.advisories()),
@@ -41,6 +42,7 @@ const STEPS: &[(&str, Step)] = &[
     ("doc", |ci| ci.doc()),
     ("ignored", |ci| ci.test(true)),
     ("kubelet", |ci| ci.script("testing/e2e/kubelet/run", "chart-install", "root, or a kubelet")),
+    ("ansible", |ci| ci.script("testing/e2e/ansible/run", "trial", "root, or Ansible")),
 ];
 
 /// The exit code of a script whose prerequisite is missing.
@@ -66,7 +68,7 @@ pub(crate) fn run(
         eprintln!("== {name}");
         let started = crate::now();
         let outcome = step(&mut ci).unwrap_or_else(|error| Outcome::Failed(format!("{error:#}")));
-        let line = format!("{name:<12}{}", describe(&outcome, started.elapsed()));
+        let line = format!("{name:<14}{}", describe(&outcome, started.elapsed()));
         eprintln!("== {line}");
         summary.push(line);
         if matches!(outcome, Outcome::Failed(_)) {

@@ -1,0 +1,59 @@
+---
+- name: Look for the hosts
+  ansible.builtin.import_playbook: pintle.etcd.find_hosts
+
+- name: Check the cluster, and rehearse
+  hosts: "{{ pintle_hosts | default('etcd') }}"
+  gather_facts: false
+  become: true
+  strategy: linear
+  any_errors_fatal: true
+  tasks:
+    - name: Run the tasks of begin.yml
+      ansible.builtin.include_role:
+        name: pintle.etcd.pintle
+        tasks_from: begin
+      vars:
+        pintle_goal: try
+
+- name: Swap one member after the other
+  hosts: pintle_order
+  gather_facts: false
+  become: true
+  strategy: linear
+  serial: 1
+  tasks:
+    - name: Run the tasks of swap.yml
+      ansible.builtin.include_role:
+        name: pintle.etcd.pintle
+        tasks_from: swap
+      vars:
+        pintle_goal: try
+      when: not ansible_check_mode
+
+- name: Raise the version
+  hosts: pintle_order
+  gather_facts: false
+  become: true
+  strategy: linear
+  serial: 1
+  tasks:
+    - name: Run the tasks of swap.yml
+      ansible.builtin.include_role:
+        name: pintle.etcd.pintle
+        tasks_from: swap
+      vars:
+        pintle_goal: raise
+      when: not ansible_check_mode and pintle_raise_version | default(false) | bool
+
+- name: Report
+  hosts: pintle_order[0]
+  gather_facts: false
+  become: true
+  strategy: linear
+  tasks:
+    - name: Run the tasks of report.yml
+      ansible.builtin.include_role:
+        name: pintle.etcd.pintle
+        tasks_from: report
+      when: not ansible_check_mode

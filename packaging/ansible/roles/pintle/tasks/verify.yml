@@ -1,0 +1,16 @@
+---
+- name: Wait until the member serves
+  ansible.builtin.import_tasks: ask.yml
+  vars:
+    pintle_arguments: [restart, end, "{{ pintle_plan.member.name }}", "{{ pintle_endpoints }}", "--wait={{ pintle_wait }}"]
+
+- name: Plan once more
+  ansible.builtin.import_tasks: plan.yml
+
+- name: Stop if a step has had no effect
+  ansible.builtin.assert:
+    that: not pintle_plan.steps.restart
+    fail_msg: >-
+      The restart has had no effect. Does something else install the program, or set max-cluster-version?
+      See `systemctl cat {{ pintle_service }}`.
+    quiet: true
