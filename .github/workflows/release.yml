@@ -42,7 +42,7 @@ jobs:
           apt-get -qq update
           micromamba create -y -q -p /opt/python -c conda-forge python=3.15
           export PATH=/opt/python/bin:$PATH
-          .ci/install zig nfpm busybox-amd64 busybox-arm64 conda-tools
+          .ci/install zig nfpm busybox-amd64 busybox-arm64 conda-tools ansible
       - run: cargo xtask dist release
       - uses: actions/upload-artifact@v6
         with:

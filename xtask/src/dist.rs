@@ -2,7 +2,9 @@
 //!
 //! ```text
 //!   program: for each target ---> tree: manual pages, ... ---> packages: .deb, .rpm, .tar.gz
+//!                            |--> etcd_archive: the layout that installers of etcd expect
 //!                            '--> image: container images
+//!   collection: the playbooks for Ansible
 //!
 //!   components, system_files: what is in them ---> licenses, sbom
 //! ```
@@ -11,7 +13,9 @@
 //! which checks and adds the chart and the notes, and then `publish`. Both take their addresses
 //! from `repository`.
 
+mod collection;
 mod components;
+mod etcd_archive;
 mod image;
 mod licenses;
 mod packages;
@@ -42,7 +46,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The arguments of the task.
 #[derive(Debug, Default)]
 pub(crate) struct Options {
-    /// `packages`, `image`, `release` or `publish`; `None` for packages and images.
+    /// `packages`, `image`, `release` or `publish`; `None` for all that users install.
     pub(crate) part: Option<String>,
     /// Existing programs to package.
     pub(crate) programs: Vec<PathBuf>,
@@ -127,12 +131,16 @@ pub(crate) fn run(root: &Path, options: Options) -> anyhow::Result<()> {
     }
 }
 
-/// Builds packages, images or both. Returns the programs that they were built from.
+/// Builds packages, images or everything. Returns the programs that they were built from.
 fn build(root: &Path, options: Options, output: &Path) -> anyhow::Result<Vec<Release>> {
     let with_packages = options.part.as_deref() != Some("image");
     let with_image = options.part.as_deref() != Some("packages");
     fs::create_dir_all(output).with_context(|| format!("creating {}", output.display()))?;
     let output = fs::canonicalize(output)?;
+    let is_whole = options.part.is_none();
+    if is_whole {
+        collection::build(root, &output)?;
+    }
     let mut releases = Vec::<Release>::new();
     for (program, is_linked_by_zig) in program::build_all(root, options.programs, options.targets)?
     {
@@ -154,6 +162,9 @@ fn build(root: &Path, options: Options, output: &Path) -> anyhow::Result<Vec<Rel
     }
     if with_packages {
         packages::build(&releases, &one_per_architecture(&releases, false))?;
+    }
+    if is_whole {
+        one_per_architecture(&releases, true).into_iter().try_for_each(etcd_archive::build)?;
     }
     if with_image {
         image::build(&one_per_architecture(&releases, true))?;

@@ -100,6 +100,7 @@ pub(super) fn complete(releases: &[Release], repository: &Repository) -> anyhow:
         .replace("{repository}", &repository.name)
         .replace("{image}", &repository.image())
         .replace("{charts}", &repository.charts())
+        .replace("{etcd}", super::etcd_archive::ETCD_VERSION)
         .replace("{version}", VERSION);
     Ok(fs::write(output.join(NOTES), notes)?)
 }

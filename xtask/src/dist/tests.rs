@@ -98,6 +98,11 @@ fn the_chart_has_the_version_of_the_workspace() {
 }
 
 #[test]
+fn the_collection_has_the_version_of_the_workspace() {
+    collection::check_version(&root()).unwrap();
+}
+
+#[test]
 fn the_workflow_agrees_with_the_task_and_needs_no_secret() {
     let workflow = fs::read_to_string(root().join(".github/workflows/release.yml")).unwrap();
     for text in [

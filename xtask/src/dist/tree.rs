@@ -106,7 +106,7 @@ pub(super) fn write_help(release: &Release, directory: &Path) -> anyhow::Result<
 }
 
 /// Copies a file, or all files below a directory.
-fn copy(from: &Path, to: &Path, mode: u32) -> anyhow::Result<()> {
+pub(super) fn copy(from: &Path, to: &Path, mode: u32) -> anyhow::Result<()> {
     if from.is_dir() {
         return fs::read_dir(from)?.try_for_each(|entry| {
             let entry = entry?;

@@ -131,6 +131,7 @@ fn a_release_is_published_once_and_the_commands_of_its_notes_work() {
         let sources = image::busybox_directory(&root(), architecture).join("sources");
         require("the sources of BusyBox", sources.exists());
     }
+    in_path("ansible-galaxy");
     let site = Site::start();
     let (repository, output) = (site.repository("token"), site.dir.join("dist"));
     let programs = ["amd64", "amd64-static", "arm64", "arm64-static"].map(|it| site.dir.join(it));
@@ -159,8 +160,25 @@ fn a_release_is_published_once_and_the_commands_of_its_notes_work() {
         let page = link.split([')', '#']).next().unwrap();
         assert!(root().join(page).exists(), "{page}");
     }
+    check_files_for_installers(&site);
     let sources = site.shell("tar -tf ../site/*/*/releases/download/*/*-busybox-sources.tar");
     assert!(sources.contains("/busybox_") && sources.contains("/glibc_"), "{sources}");
+}
+
+/// Checks the paths that Kubespray and Autobase copy, and the playbooks of the collection.
+fn check_files_for_installers(site: &Site) {
+    let (downloads, etcd) = ("../site/*/*/releases/download/*", etcd_archive::ETCD_VERSION);
+    for architecture in ["amd64", "arm64"] {
+        let name = format!("etcd-v{etcd}-linux-{architecture}");
+        for path in ["etcd", "etcdctl", "etcdutl"].map(|program| format!("{name}/{program}")) {
+            site.shell(&format!(
+                "tar -xf {downloads}/{name}.tar.gz {path} && test -x {path}
+                cmp {path} ../{architecture}-static && rm {path}"
+            ));
+        }
+    }
+    let files = site.shell(&format!("tar -tf {downloads}/pintle-etcd-{VERSION}.tar.gz"));
+    assert!(files.contains("playbooks/try.yml") && files.contains("MANIFEST.json"), "{files}");
 }
 
 /// Checks that each tag has both architectures, and a digest that the record of origin signs.
