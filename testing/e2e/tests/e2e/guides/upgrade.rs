@@ -16,6 +16,9 @@ const FIRST_DAY: &str = "pintle context set prod --command-timeout 20s; take_ste
 /// Gives all hosts the same storage for backups.
 const MOUNT: &str = "mkdir mnt; for host in 2 3 4; do ln -s $ROOT/mnt ../10.0.0.$host/mnt; done";
 
+/// The older build may lack `pintle restart`.
+const RESTART: &str = "for host in 10.0.0.1 10.0.0.2 10.0.0.3; do ssh root@$host systemctl restart pintle; whole 3; done";
+
 /// Checks that the first three hosts run the program that the script knows as `pintle`.
 const SAME_PROGRAM: &str = r#"for host in 10.0.0.1 10.0.0.2 10.0.0.3; do
         [[ /proc/$(ssh root@$host cat /run/pintle.pid)/exe -ef $(command -v pintle) ]]
@@ -61,7 +64,7 @@ fn a_folder_of_init_from_an_older_build_is_used_and_extended() {
     run_old(FIRST_DAY);
     run(admin, MOUNT);
     run_old(guide.block("backups"));
-    run_old(Guide::read_page("operate/upgrades.md").block("restart"));
+    run_old(RESTART);
     run_old("await pintle backup now --name first-day");
     run_old(SAME_PROGRAM);
     run(admin, "cp -r prod first");

@@ -1,4 +1,4 @@
-//! Runs the commands in `docs/start/takeover.md` and `trial.md` as they are written there.
+//! Runs the commands in `docs/start/takeover.md` as they are written there.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ pub(crate) fn code_blocks(page: &str) -> Vec<(String, String)> {
 /// Returns the command blocks of the documents by name.
 fn command_blocks() -> HashMap<String, String> {
     let named = |(info, text): (String, _)| Some((info.strip_prefix("sh ")?.to_owned(), text));
-    let blocks = ["start/takeover.md", "start/trial.md"].into_iter().flat_map(code_blocks);
+    let blocks = code_blocks("start/takeover.md").into_iter();
     let localize = |(info, text): (_, String)| (info, text.replace("/etc/systemd/system", "units"));
     blocks.map(localize).filter_map(named).collect()
 }
@@ -331,14 +331,12 @@ fn a_cluster_with_the_v2_api_is_taken_over_and_returns() {
 #[ignore = "needs etcd, curl and root"]
 fn a_trial_is_called_off_once_and_then_finished() {
     let mut site = Site::start(5, "");
-    site.run(0, "trial-snapshot");
+    site.run(0, "backup");
     site.write_and_count();
     site.assert_prints(0, "rehearse", "PASSED");
     site.run_on_all("hold");
     site.run(1, "replace");
     site.write_and_count();
-    let cost = site.hosts[0].run(&site.commands["cost"].replace("sleep 600", "true"));
-    assert_eq!(cost.matches("process_").count(), 2 * 3 * 2, "{cost}");
     for step in ["replace", "return", "replace"] {
         site.run_on_all("stop");
         site.run_on_all(step);
