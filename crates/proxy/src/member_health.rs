@@ -90,9 +90,7 @@ async fn monitor(member: EndpointHandle, at: usize, all: watch::Sender<Vec<Healt
         if behind_since.take_if(|since| since.elapsed() >= RECOVERY_TIME).is_some() {
             member.disconnect();
         } else if is_lost && !is_behind && Instant::now() >= next_new_connection {
-            if probe(&member.with_own_connection()).await.is_ok() && probe(&member).await.is_err() {
-                member.disconnect();
-            }
+            leave_if_worse(&member, &member.with_own_connection()).await;
             next_new_connection = Instant::now() + RECOVERY_TIME;
         }
         sleep(if error.is_from_learner() { PROBE_INTERVAL } else { RETRY_DELAY }).await;
@@ -108,14 +106,14 @@ async fn follow(member: &EndpointHandle, on_serving: impl FnOnce()) -> Result<!,
     let probes = async {
         sleep(LEADER_CONFIRMED_AFTER).await;
         on_serving();
-        let mut had_leader = true;
         loop {
             sleep(PROBE_INTERVAL).await;
-            match probe(member).await {
-                // One election is no failure.
-                Err(error) if error.is_for_lack_of_leader() && had_leader => had_leader = false,
-                Err(error) => return Err(error),
-                Ok(()) => had_leader = true,
+            // The stream tells whether an election lasts.
+            probe(member)
+                .await
+                .or_else(|it| if it.is_for_lack_of_leader() { Ok(()) } else { Err(it) })?;
+            for other in member.other_connections() {
+                leave_if_worse(&other, member).await;
             }
         }
     };
@@ -126,24 +124,29 @@ async fn follow(member: &EndpointHandle, on_serving: impl FnOnce()) -> Result<!,
     }
 }
 
+/// Closes a connection that fails both before and after another one has served.
+async fn leave_if_worse(own: &EndpointHandle, other: &EndpointHandle) {
+    if probe(own).await.is_err() && probe(other).await.is_ok() && probe(own).await.is_err() {
+        own.disconnect();
+    }
+}
+
 fn with_leader() -> Metadata {
     Metadata { require_leader: true, ..Metadata::default() }
 }
 
-/// Checks that a member has a leader, and answers a linearizable read in time on each connection.
-/// Other refusals will do: a member refuses a caller without a login only after it has caught up.
+/// Checks that a member has a leader, and answers a linearizable read in time. Other refusals will
+/// do: a member refuses a caller without a login only after it has caught up.
 async fn probe(member: &EndpointHandle) -> Result<(), Error> {
     let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
-    let answers = async {
-        for mut call in member.call_each(rpc::RANGE.path, &with_leader()).await? {
-            call.send_bytes(&request.encode_to_vec(), true)?;
-            match call.single_message_bytes().await {
-                Err(error) if error.is_for_lack_of_leader() => return Err(error),
-                Ok(_) | Err(Error::Status { .. }) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
+    let answer = async {
+        let mut call = member.call(rpc::RANGE.path, &with_leader()).await?;
+        call.send_bytes(&request.encode_to_vec(), true)?;
+        call.single_message_bytes().await
     };
-    timeout(PROBE_INTERVAL, answers).await.unwrap_or(Err(Error::Timeout))
+    match timeout(PROBE_INTERVAL, answer).await.unwrap_or(Err(Error::Timeout)) {
+        Err(error) if error.is_for_lack_of_leader() => Err(error),
+        Ok(_) | Err(Error::Status { .. }) => Ok(()),
+        Err(error) => Err(error),
+    }
 }

@@ -32,17 +32,13 @@ impl EndpointHandle {
         call.inspect_err(|_| self.subchannel.reset_connection(&connection))
     }
 
-    /// Starts a call on each connection that has room for one, because a balancer can have led them
-    /// to different members. Otherwise like [`EndpointHandle::call`].
-    pub async fn call_each(&self, path: &str, metadata: &Metadata) -> Result<Vec<Call>, Error> {
-        let mut calls = vec![self.call(path, metadata).await?];
+    /// Returns a handle for each connection of another runtime that has room for a call. A balancer
+    /// can have led them to other members.
+    pub fn other_connections(&self) -> Vec<Self> {
         let others = Vec::from_iter(self.subchannel.of_other_runtimes().values().cloned());
-        let open = others.iter().filter_map(|subchannel| subchannel.open_connection());
-        for connection in Vec::from_iter(open.filter(|connection| connection.has_room())) {
-            // A connection that has just ended is replaced at its next use.
-            calls.extend(connection.call(path, metadata, &self.inner.options).await);
-        }
-        Ok(calls)
+        let has_room = |it: &Arc<Subchannel>| it.open_connection().is_some_and(|it| it.has_room());
+        let handle = |subchannel| Self { inner: Arc::clone(&self.inner), subchannel };
+        others.into_iter().filter(has_room).map(handle).collect()
     }
 
     /// Returns a handle of the same endpoint that shares no connection with the channel.
