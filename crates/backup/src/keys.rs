@@ -11,11 +11,11 @@ const KEY_BYTES: usize = 32;
 pub(crate) const ID_BYTES: usize = 8;
 
 /// A secret from which the key of each object is derived.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Key([u8; KEY_BYTES]);
 
 /// The keys of a file. The first one encrypts, all decrypt; without any, nothing is encrypted.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keys(Vec<Key>);
 
 impl fmt::Debug for Keys {
@@ -69,6 +69,11 @@ impl Keys {
             lines.map(|(number, line)| Key::parse(line).ok_or(KeysError::InvalidLine(number)));
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
         if keys.is_empty() { Err(KeysError::Empty) } else { Ok(Self(keys)) }
+    }
+
+    /// Returns whether these keys can read what the others encrypt.
+    pub fn can_read_after(&self, earlier: &Self) -> bool {
+        earlier.first().is_none_or(|key| self.0.contains(key))
     }
 
     pub(crate) fn first(&self) -> Option<&Key> {

@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::num::NonZeroU64;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ const DELETE_BATCH: usize = 250;
 #[derive(Debug, Clone)]
 pub struct Store {
     target: Arc<dyn Target>,
-    keys: Keys,
+    keys: Arc<Mutex<Keys>>,
     place: String,
     /// The last segment that was read in the place of one that it has replaced.
     pub(crate) last_merged: Arc<Mutex<Option<MergedSegment>>>,
@@ -41,7 +41,7 @@ pub(crate) struct Sealed {
 impl Store {
     pub fn new(target: Arc<dyn Target>, keys: Keys) -> Self {
         let (place, last_merged, agreements) = Default::default();
-        Self { target, keys, place, last_merged, agreements }
+        Self { target, keys: Arc::new(keys.into()), place, last_merged, agreements }
     }
 
     /// Sets the text by which a restored member knows this target again.
@@ -55,11 +55,20 @@ impl Store {
 
     /// Returns the same target with other keys.
     pub fn with_keys(&self, keys: Keys) -> Self {
-        Self { keys, ..self.clone() }
+        Self { keys: Arc::new(keys.into()), ..self.clone() }
+    }
+
+    pub fn keys(&self) -> Keys {
+        self.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Changes the keys, also those of its clones.
+    pub fn set_keys(&self, keys: Keys) {
+        *self.keys.lock().unwrap_or_else(PoisonError::into_inner) = keys;
     }
 
     pub(crate) fn has_key(&self) -> bool {
-        self.keys.first().is_some()
+        self.keys().first().is_some()
     }
 
     /// Returns whether the objects of a run are known to be missing. It sends no request.
@@ -77,12 +86,12 @@ impl Store {
     }
 
     pub(crate) fn seal_frames(&self, name: String, frames: Vec<u8>) -> Sealed {
-        Sealed { bytes: object::seal(&self.keys, &name, frames), name }
+        Sealed { bytes: object::seal(&self.keys(), &name, frames), name }
     }
 
     /// Like [`Store::seal`], for an object that builds with an older format must refuse.
     pub(crate) fn seal_as_newest(&self, name: String, content: &[u8]) -> Sealed {
-        let bytes = object::seal_as(object::FORMAT, &self.keys, &name, object::compress(content));
+        let bytes = object::seal_as(object::FORMAT, &self.keys(), &name, object::compress(content));
         Sealed { bytes, name }
     }
 
@@ -109,7 +118,7 @@ impl Store {
     /// Returns the verified content of an object.
     pub(crate) fn read(&self, name: &str) -> Result<Bytes, Error> {
         match self.target.get(name) {
-            Ok(bytes) => object::open(&self.keys, name, &bytes),
+            Ok(bytes) => object::open(&self.keys(), name, &bytes),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Missing(name.into())),
             Err(error) => Err(failure("download", name)(error)),
         }

@@ -9,6 +9,7 @@
 //! Files in reading order: this one, `shipping`, `ownership`, `upkeep`, `rehearsal`, `requests`,
 //! `listing`, `metrics`.
 
+mod key_file;
 mod listing;
 mod metrics;
 mod ownership;
@@ -154,6 +155,11 @@ impl Backups {
             spawn("backup-rehearse", running.clone(), move || {
                 rehearsal::run(&own, program.as_deref())
             })?;
+        }
+        // A pipe can be read only once.
+        if config.backups.key_file.is_file() {
+            let targets = backups.targets.clone();
+            spawn("backup-keys", running.clone(), move || key_file::run(&targets))?;
         }
         metrics::show_health(node.metrics_registry(), &backups.targets);
         let (upload, claim, queue) = requests::queue();

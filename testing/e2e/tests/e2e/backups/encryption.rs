@@ -2,9 +2,10 @@
 
 use std::fs;
 
-use pintle_e2e::{Cluster, Member};
+use pintle_e2e::{Cluster, Member, wait_until};
 
 use super::{Backup, QUICK_UPLOADS, assert_fails, metric, wait_for, write_keys};
+use crate::timing::TIMEOUT;
 
 fn key_flag(backup: &Backup) -> String {
     let path = backup.dir.join("key");
@@ -38,6 +39,35 @@ fn a_member_that_has_lost_its_key_uploads_nothing_and_says_so() {
 
     wait_for(&backup.start_member(&[&key]), "last_revision", state.0);
     backup.assert_restores(&state, &[&key]);
+}
+
+#[test]
+fn a_running_member_takes_a_new_key_only_from_a_file_that_keeps_the_old_one() {
+    let backup = Backup::in_directory();
+    let (flag, path) = (key_flag(&backup), backup.dir.join("key"));
+    let (old, new) = ("5a".repeat(32), "6b".repeat(32));
+    let member = backup.start_member(&[&flag]);
+    let replace = |keys: &str, logged: &str| {
+        fs::write(backup.dir.join("next"), keys).unwrap();
+        fs::rename(backup.dir.join("next"), &path).unwrap();
+        wait_until(TIMEOUT, || member.log().contains(logged).then_some(())).expect(logged);
+    };
+    let write = |prefix| {
+        let state = write_keys(&member, prefix);
+        wait_for(&member, "last_revision", state.0);
+        state
+    };
+    replace(&new, "lacks the key that is in use");
+    let state = write("a");
+    fs::write(backup.dir.join("old"), &old).unwrap();
+    let old_flag = format!("--backup-key-file={}", backup.dir.join("old").display());
+    backup.assert_restores(&state, &[&old_flag]);
+
+    replace(&format!("{new}\n{old}\n"), "loaded changed keys");
+    let state = write("b");
+    backup.assert_restores(&state, &[&flag]);
+    let output = backup.utl("verify", &[&old_flag]);
+    assert!(output.code != 0 && format!("{output:?}").contains("key"), "{output:?}");
 }
 
 #[test]
