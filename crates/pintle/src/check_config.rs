@@ -27,6 +27,7 @@ pub(crate) fn run(
     let given_flags: Vec<_> =
         OPTIONS.iter().filter(|row| flags.source(row.name) == Source::Flag).collect();
     let old_flags: Vec<_> = flags.old.iter().map(|old| old.name.clone()).collect();
+    let print = if flags.checks_as_json { print_json } else { print_text };
     let sources = Sources::read(flags, variables);
     let mut problems = problems(&sources, arguments);
     problems.extend(empty_start::check(&sources.settings, variables));
@@ -59,7 +60,6 @@ pub(crate) fn run(
         _ => None,
     });
     let warnings = quoted_values.chain(warnings).chain(certificate_warnings);
-    let print = if sources.settings.checks_as_json { print_json } else { print_text };
     print(&sources.settings, ignored, warnings.collect(), &problems);
     if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

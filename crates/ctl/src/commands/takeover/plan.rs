@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::options;
 use super::record::Record;
 use super::server_report::ServerReport;
-use super::service::{Process, Program, is_this_program};
+use super::service::{Process, Program, is_this_program, main_process};
 use crate::commands::Command;
 use crate::commands::diagnose::examine;
 use crate::commands::restart::{ACCEPT_DOWNTIME, ACCEPT_REMEDY, Patience, WAIT};
@@ -91,6 +91,8 @@ enum Rank {
 struct Plan {
     member: Option<Record>,
     process: Option<u32>,
+    /// The version that the process holds; empty if there is none.
+    holds: String,
     rank: u8,
     /// Whether no member runs pintle yet, so that a snapshot and a rehearsal come first.
     is_first_swap: bool,
@@ -126,7 +128,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let plan = if !context.flags().bool("if-stopped") {
         let host = wait_for_member(context, &service, goal, stored.as_ref()).await?;
         host.plan(context, goal, &service, &directory)?
-    } else if Process::of_service(&service)?.is_none() {
+    } else if main_process(&service)?.is_none() {
         plan_start(goal, stored)?
     } else {
         Plan::default()
@@ -240,7 +242,10 @@ impl Host {
             (Goal::Return, _) => self.steps_to_return(&mut findings)?,
             (_, Some(outage)) => {
                 findings.extend(self.options.findings());
-                findings.push(Finding::error(outage, ""));
+                let remedy = "check the login. A learner of etcd takes no password, so leave its \
+                              host out with --limit";
+                let is_refused = self.cluster.refuses_login();
+                findings.push(Finding::error(outage, if is_refused { remedy } else { "" }));
                 Steps::default()
             }
             (Goal::Try, None) => self.steps_to_try(&mut findings)?,
@@ -254,29 +259,38 @@ impl Host {
         if steps.restart && !context.flags().bool(ACCEPT_DOWNTIME.name) {
             findings.extend(downtime.map(|text| Finding::error(text, ACCEPT_REMEDY)));
         }
-        let has_pintle = self.cluster.members().iter().any(|it| self.cluster.may_run_pintle(it));
+        let mut states = self.cluster.answering().map(|(state, _)| state);
+        let has_pintle = self.runs_pintle() || states.any(|state| state.metrics.is_pintle());
         let is_first_swap = goal == Goal::Try && steps.restart && !has_pintle;
         if is_first_swap {
             findings.extend(self.find_lack_of_space(directory)?);
         }
+        let is_swapped = self.runs_pintle() || self.installed == Some(Program::Pintle);
         let rank = match member {
             None => Rank::NotServing,
-            Some(it) if goal == Goal::Try && self.has_any_pintle(it) => Rank::Swapped,
+            Some(_) if goal == Goal::Try && is_swapped => Rank::Swapped,
             Some(it) if self.cluster.leader() == Some(it.id) => Rank::Leader,
             Some(it) if it.is_learner => Rank::Learner,
             Some(_) => Rank::Follower,
         } as u8;
         let (member, process) = (Some(self.record), Some(self.process.id));
-        Ok(Plan { member, process, rank, is_first_swap, steps, findings })
+        let holds = self.options.setting("max-cluster-version").to_owned();
+        Ok(Plan { member, process, holds, rank, is_first_swap, steps, findings })
     }
 
-    fn has_any_pintle(&self, member: &Member) -> bool {
-        self.installed == Some(Program::Pintle) || self.cluster.may_run_pintle(member)
+    /// The file tells which program runs, unless it was replaced since the start.
+    fn runs_pintle(&self) -> bool {
+        match self.process.is_replaced {
+            false => self.installed == Some(Program::Pintle),
+            true => self.cluster.answering().any(|(state, _)| {
+                state.metrics.is_pintle() && state.member_id == self.member().map(|it| it.id)
+            }),
+        }
     }
 
     fn steps_to_try(&self, findings: &mut Vec<Finding>) -> Result<Steps, Error> {
         let (program, kept) = (&self.record.program, self.record.kept_program());
-        let runs_pintle = self.member().is_some_and(|it| self.cluster.may_run_pintle(it));
+        let runs_pintle = self.runs_pintle();
         let version = takeover::version_to_hold(&self.cluster);
         let mut steps = Steps::default();
         let needs_program = match &self.installed {

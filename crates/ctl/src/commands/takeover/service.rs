@@ -31,15 +31,7 @@ pub(super) enum Program {
 impl Process {
     /// Returns the member among the main process of a service and its descendants.
     pub(super) fn of_service(service: &str) -> Result<Option<Self>, Error> {
-        let unit = show(service, "LoadState,MainPID")?;
-        if property(&unit, "LoadState") != "loaded" {
-            return Err(Error::failed(format!(
-                "systemd has no service {service}: name yours in --service, or in a playbook in \
-                 pintle_service"
-            )));
-        }
-        let main = property(&unit, "MainPID").parse().ok().filter(|id| *id != 0);
-        let mut queue = VecDeque::from_iter(main);
+        let mut queue = VecDeque::from_iter(main_process(service)?);
         while let Some(id) = queue.pop_front() {
             let process = Self::read(id).filter(|it| is_server(&it.program.to_string_lossy()));
             if process.as_ref().is_some_and(Self::has_files_of_host) {
@@ -120,6 +112,18 @@ impl Program {
             None => Err(Error::failed(format!("{} prints no version of etcd", path.display()))),
         }
     }
+}
+
+/// Returns the main process of a service; `None` if that is stopped.
+pub(super) fn main_process(service: &str) -> Result<Option<u32>, Error> {
+    let unit = show(service, "LoadState,MainPID")?;
+    if property(&unit, "LoadState") != "loaded" {
+        return Err(Error::failed(format!(
+            "systemd has no service {service}: name yours in --service, or in a playbook in \
+                 pintle_service"
+        )));
+    }
+    Ok(property(&unit, "MainPID").parse().ok().filter(|id| *id != 0))
 }
 
 /// Returns whether a file has the program that runs this command.
