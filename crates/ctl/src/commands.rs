@@ -26,7 +26,7 @@ mod options;
 mod put;
 #[cfg(test)]
 mod requests;
-mod restart;
+pub(crate) mod restart;
 mod role;
 mod session;
 pub(crate) mod signals;

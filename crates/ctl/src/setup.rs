@@ -1,19 +1,24 @@
 //! The commands that set a cluster up. They exist only under the name `pintle`.
 //!
-//! Files in reading order: `dev`, `authority`, `host`, `files`, `register`, `folder`, `steps`,
-//! `init`, `own_contexts`, `cluster`, `cert`.
+//! Files in reading order: `dev`, `authority`, `host`, `config_file`, `files`, `register`,
+//! `folder`, `steps`, `init`, `own_contexts`, `cluster`, `cert`. The playbook `deploy` also needs
+//! `survey`, `retired` and `host_plan`.
 
 mod authority;
 mod cert;
 mod cluster;
+mod config_file;
 mod dev;
 mod files;
 mod folder;
 mod host;
+mod host_plan;
 mod init;
 mod own_contexts;
 mod register;
+mod retired;
 mod steps;
+mod survey;
 
 use std::path::Path;
 

@@ -19,7 +19,7 @@ use super::diagnose::examine;
 use super::words::exactly;
 use crate::{Context, Error};
 
-pub(super) const WAIT: Flag = flag("wait", FlagKind::Duration, "5m", "longest time to wait");
+pub(crate) const WAIT: Flag = flag("wait", FlagKind::Duration, "5m", "longest time to wait");
 pub(super) const ACCEPT_DOWNTIME: Flag = flag(
     "accept-downtime",
     FlagKind::Bool,
@@ -70,15 +70,15 @@ const ELECTION_TIME: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The end of `--wait`.
-pub(super) struct Patience(Instant);
+pub(crate) struct Patience(Instant);
 
 impl Patience {
-    pub(super) fn new(context: &Context) -> Self {
+    pub(crate) fn new(context: &Context) -> Self {
         Self(Instant::now() + context.flags().duration(WAIT.name).to_std())
     }
 
     /// Pauses before the next attempt, or fails with the reason why one is needed.
-    pub(super) async fn pause(&self, reason: &str) -> Result<(), Error> {
+    pub(crate) async fn pause(&self, reason: &str) -> Result<(), Error> {
         if Instant::now() >= self.0 {
             return Err(Error::failed(format!("the wait has ended, and still {reason}")));
         }

@@ -1,13 +1,20 @@
 //! `cert`: maintains the certificates in a folder of `init`.
 
 mod add;
+mod backup_key;
+mod hosts;
 mod new_address;
 mod old_clients;
+mod plan;
 mod renew;
 mod revoke;
 mod rotate;
+mod settle;
 
 use std::path::Path;
+
+use pintle_cli::{Flag, FlagKind, flag};
+use serde_json::{Value, json};
 
 use super::authority::{now_seconds, read_certificate};
 use super::folder::{CLIENT_CA, Folder, PEER_CA};
@@ -26,15 +33,34 @@ pub(super) const COMMAND: Command = Command {
         renew::COMMAND,
         revoke::COMMAND,
         rotate::COMMAND,
+        backup_key::COMMAND,
+        hosts::COMMAND,
+        plan::COMMAND,
+        settle::COMMAND,
         Command {
             usage: "list <dir>",
             short: "Shows when the certificates expire",
+            flags: &[WRITE_OUT],
             run: Some(|context| Box::pin(async { show_dates(context) })),
             ..Command::EMPTY
         },
     ],
     ..Command::EMPTY
 };
+
+const WRITE_OUT: Flag =
+    flag("write-out", FlagKind::Text, "simple", "print as simple or json").letter('w');
+
+/// Prints the form that [`WRITE_OUT`] selects.
+fn print(context: &mut Context, lines: &str, json: &Value) -> Result<(), Error> {
+    match context.flags().text(WRITE_OUT.name) {
+        "simple" => context.write(lines.as_bytes()),
+        "json" => context.write_line(json),
+        other => {
+            Err(Error::bad_feature(format!("there is no format {other:?}: use simple or json")))
+        }
+    }
+}
 
 /// Checks the number of arguments by a usage line. Returns the folder, and the word after it.
 fn open(context: &Context, usage: &str) -> Result<(Folder, String), Error> {
@@ -56,7 +82,7 @@ fn show_dates(context: &mut Context) -> Result<(), Error> {
     let authorities = [CLIENT_CA, PEER_CA].map(|name| folder.authority_path(name));
     let authorities = authorities.into_iter().filter(|path| path.exists());
     let now = now_seconds();
-    context.write_line("EXPIRES     DAYS LEFT  CERTIFICATE")?;
+    let (mut lines, mut all) = ("EXPIRES     DAYS LEFT  CERTIFICATE\n".to_owned(), Vec::new());
     for path in authorities.chain(folder.certificates()?.into_iter().map(|file| file.path)) {
         if !path.exists() {
             context.write_error_line(format_args!("Warning: {} is missing.", path.display()))?;
@@ -66,8 +92,12 @@ fn show_dates(context: &mut Context) -> Result<(), Error> {
         let date = jiff::Timestamp::from_second(end).unwrap_or(jiff::Timestamp::MAX).strftime("%F");
         let days =
             if end < now { "expired".to_owned() } else { ((end - now) / (24 * 3600)).to_string() };
-        context.write_line(format_args!("{date}  {days:>9}  {}", path.display()))?;
+        lines += &format!("{date}  {days:>9}  {}\n", path.display());
+        all.push(
+            json!({ "path": path.to_string_lossy(), "expires": end, "seconds_left": end - now }),
+        );
     }
+    print(context, &lines, &json!({ "certificates": all }))?;
     if folder.register.rotation.is_some() || folder.path.join(rotate::NEXT).exists() {
         let command = format!("pintle cert rotate {}", folder.word());
         context.write_error_line(format_args!("Warning: a rotation is not finished: {command}"))?;

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pintle_client::{ClusterClient, DialOptions, Error as CallError};
+use pintle_client::{ChannelOptions, ClusterClient, Connector, DialOptions, Error as CallError};
+use pintle_diagnose::{Checks, Cluster};
 use pintle_net::{ClientTls, Offer, TlsInfo, Url};
 use pintle_proto::Code;
 use pintle_proto::authpb::UserAddOptions;
@@ -23,7 +24,7 @@ use super::register::Rotation;
 use crate::Error;
 
 /// The time limit for a connection or a call.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 fn tls(certificate: &Path, trusts_all: bool, protocol: &str) -> Result<Arc<ClientTls>, Error> {
     let info = TlsInfo {
@@ -77,6 +78,43 @@ async fn call_at<T>(
     Err(Error::failed(format!("no member accepts the call ({failure})")))
 }
 
+/// Returns an administrator with whom the cluster can be reached, as far as that can be told.
+pub(super) async fn working_admin(folder: &Folder) -> Result<String, Error> {
+    let admins = folder.admins()?;
+    let first = admins.iter().find(|name| *name == "root").or(admins.first());
+    let first = first.ok_or(Error::failed("the folder has no key of an administrator"))?;
+    if first == "root" || admins.len() == 1 {
+        return Ok(first.clone());
+    }
+    let proof = call(folder, &admins, async |it| it.read(&AuthUserListRequest {}).await).await;
+    Ok(proof.map_or_else(|_| first.clone(), |(admin, _)| admin))
+}
+
+pub(super) fn connector(folder: &Folder, admin: &str) -> Result<Connector, Error> {
+    let certificate = folder.client_dir(admin).join("client.crt");
+    let dial = |protocol| {
+        let client = Some(tls(&certificate, false, protocol)?);
+        Ok::<_, Error>(DialOptions { client, ..DialOptions::default() })
+    };
+    let options = ChannelOptions {
+        endpoints: folder.hosts()?.iter().map(Host::client_url).collect(),
+        dial_timeout: TIMEOUT,
+        keepalive_time: Duration::ZERO,
+        keepalive_timeout: Duration::ZERO,
+        permit_without_stream: false,
+        tls: dial("h2")?,
+        max_send_bytes: usize::MAX,
+        max_receive_bytes: usize::MAX,
+        problems: pintle_client::ConnectionProblems::default(),
+    };
+    Ok(Connector { options, http_tls: dial("http/1.1")?, user: None, token: None })
+}
+
+pub(super) async fn examine(connector: &Connector) -> Result<Cluster, Error> {
+    let cluster = pintle_diagnose::examine(connector, TIMEOUT, Checks::default()).await;
+    cluster.map_err(|error| Error::failed(error.to_string()))
+}
+
 /// Returns the report of a host; `None` if it runs etcd, or a pintle without that call.
 pub(super) async fn report(folder: &Folder, host: &Host) -> Result<Option<ReportResponse>, Error> {
     let read = async |client: &ClusterClient| match client.read(&ReportRequest {}).await {
@@ -111,7 +149,7 @@ pub(super) async fn add_admins(folder: &Folder, names: &[String]) -> Result<(), 
 }
 
 /// Takes only the steps that are missing.
-async fn add_users(client: &ClusterClient, names: &[String]) -> Result<(), CallError> {
+pub(super) async fn add_users(client: &ClusterClient, names: &[String]) -> Result<(), CallError> {
     let (users, role) = (client.read(&AuthUserListRequest {}).await?.users, "root".to_owned());
     for name in names {
         if !users.contains(name) {

@@ -1,5 +1,6 @@
 //! Files and directories that appear whole or not at all, and that only their owner can read.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
@@ -7,6 +8,9 @@ use std::path::{Path, PathBuf};
 
 use super::at;
 use crate::Error;
+
+/// The contents of files, by their paths below `/etc/etcd` or the directory of a host.
+pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
 /// Fills a hidden directory, and renames it to a path that is missing or an empty directory.
 pub(super) fn create_whole(
@@ -63,4 +67,29 @@ pub(super) fn directories(dir: &Path) -> Result<Vec<String>, Error> {
     names.retain(|name| !name.starts_with('.'));
     names.sort();
     Ok(names)
+}
+
+/// Reads the files below a directory, except hidden ones and the backups of editors.
+pub(super) fn read_all(dir: &Path) -> Result<Files, Error> {
+    let mut files = Files::new();
+    for entry in fs::read_dir(dir).map_err(at(dir))? {
+        let entry = entry.map_err(at(dir))?;
+        let (path, name) = (entry.path(), entry.file_name().display().to_string());
+        if name.starts_with('.') || name.ends_with('~') {
+            continue;
+        }
+        if path.is_dir() {
+            let inner = read_all(&path)?.into_iter();
+            files.extend(inner.map(|(inner, content)| (format!("{name}/{inner}"), content)));
+        } else {
+            files.insert(name, fs::read(&path).map_err(at(&path))?);
+        }
+    }
+    Ok(files)
+}
+
+/// Returns the text of a file, which is empty if the file is missing.
+pub(super) fn text_of(files: &Files, path: &str) -> String {
+    let bytes = files.get(path).map_or(&[][..], Vec::as_slice);
+    String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned()
 }

@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 use pintle_net::CertificateInfo;
 use rcgen::KeyPair;
 
-use super::authority::{Authority, addresses, read_bundle, read_certificate};
+use super::authority::{Authority, read_bundle};
+use super::config_file::{self, Settings};
 use super::files::{create_whole, directories, read, write};
 use super::host::Host;
 use super::register::{Holder, Kind, Register, Rotation};
@@ -326,22 +327,40 @@ impl Folder {
     pub(super) fn hosts(&self) -> Result<Vec<Host>, Error> {
         let mut hosts = Vec::new();
         for name in directories(&self.path.join("hosts"))? {
-            let dir = self.host_dir(&name);
-            let info = read_certificate(&dir.join("pki/peer.crt")).map_err(|error| {
-                let (problem, dir) = (error.text, dir.display());
-                Error::failed(format!(
-                    "{problem}. Copy /etc/etcd of that host to {dir}. If the host is gone for \
-                     good, delete that directory"
-                ))
-            })?;
-            let address = addresses(&info).into_iter().next().unwrap_or_default();
-            // Both go into printed commands, and the files may come from a host.
-            hosts.push(Host::parse(&format!("{name}={address}"), &[])?);
+            hosts.push(Host::read(&name, &self.host_dir(&name))?);
         }
         if hosts.is_empty() {
             return Err(Error::failed("the directory hosts has no member"));
         }
         Ok(hosts)
+    }
+
+    /// Returns a host at each address from which it has moved.
+    pub(super) fn earlier_addresses(&self, host: &Host) -> Vec<Host> {
+        let addresses = self.register.earlier_addresses.get(&host.name).into_iter().flatten();
+        addresses.flat_map(|it| Host::parse(&format!("{}={it}", host.name), &[])).collect()
+    }
+
+    pub(super) fn settings(&self, host: &Host) -> Result<Settings, Error> {
+        let path = self.host_dir(&host.name).join(CONFIG);
+        config_file::parse(&read(&path)?)
+            .map_err(|error| Error::failed(format!("{}: {error}", path.display())))
+    }
+
+    /// Lets `join` list all hosts, in the config files that have it or in all. Returns whether that
+    /// has changed a file.
+    pub(super) fn write_join(&self, in_all: bool) -> Result<bool, Error> {
+        let (hosts, mut has_changed) = (self.hosts()?, false);
+        for host in &hosts {
+            let (path, settings) = (self.host_dir(&host.name).join(CONFIG), self.settings(host)?);
+            let text = read(&path)?;
+            let joined = config_file::with_join(&text, &hosts).map_err(Error::failed)?;
+            if joined != text && (in_all || settings.contains_key("join")) {
+                write(&path, joined)?;
+                has_changed = true;
+            }
+        }
+        Ok(has_changed)
     }
 
     /// Returns all who have a directory, the hosts first.

@@ -1,14 +1,16 @@
 //! A member as the user names it, and its config file.
 
 use std::net::IpAddr;
+use std::path::Path;
 
+use super::authority::{addresses, read_certificate};
 use crate::Error;
 
 /// A name must fit into a certificate's common name, which has 64 characters.
 const MAX_NAME_LEN: usize = 56;
 
 /// A member. Its name and address need no quotes in a shell.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(super) struct Host {
     pub(super) name: String,
     /// An IP address without brackets, or a host name.
@@ -36,6 +38,20 @@ impl Host {
             ));
         }
         Ok(Self { name: name.to_owned(), address })
+    }
+
+    /// Returns the host of a directory, with the address in its certificate.
+    pub(super) fn read(name: &str, dir: &Path) -> Result<Self, Error> {
+        let info = read_certificate(&dir.join("pki/peer.crt")).map_err(|error| {
+            let (problem, dir) = (error.text, dir.display());
+            Error::failed(format!(
+                "{problem}. Copy /etc/etcd of that host to {dir}. If the host is gone for good, \
+                 delete that directory"
+            ))
+        })?;
+        let address = addresses(&info).into_iter().next().unwrap_or_default();
+        // Both go into printed commands, and the files may come from a host.
+        Self::parse(&format!("{name}={address}"), &[])
     }
 
     /// Returns the addresses for which its certificates are valid.

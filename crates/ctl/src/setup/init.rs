@@ -80,7 +80,7 @@ fn next_steps(folder: &Path, context: &str, hosts: &[Host]) -> String {
     format!(
         include_str!("next_steps.txt"),
         dir = shell_word(folder.components().as_path()),
-        start = steps::start(folder, hosts),
+        start = steps::start(folder, hosts, "etcd.conf.yml pki"),
         context = shell_word(Path::new(context)),
         addresses = list(hosts, |host| host.address.clone()).replace(',', " "),
         peers = list(hosts, Host::peer_url),

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use super::folder::{CHANGES, CONFIG, Folder};
+use super::folder::{BACKUP_KEY, CHANGES, CONFIG, Folder};
 use super::host::{Host, list};
 use super::shell_word;
 use crate::Error;
@@ -19,17 +19,31 @@ const START: &str = "\
 START='mkdir -p /etc/etcd && tar -C /etc/etcd -xk && chown -R etcd: /etc/etcd &&
          systemctl enable pintle && systemctl restart --no-block pintle'";
 
-/// The commands that replace files. A member that found its revocation list half written, or
-/// without the right owner, would refuse everyone.
-const UNPACK: &str = "\
-UNPACK='cd /etc/etcd && rm -rf .new && mkdir -m 700 .new && tar -C .new -x &&
+/// Puts the keys on standard input before those that a host has, and drops none.
+pub(super) const ADD_KEYS: &str = r#"cd /etc/etcd/pki && umask 077 &&
+         awk "seen[\$0]++ == 0" - backup.key >.new &&
+         chown etcd: .new && sync .new && mv -f .new backup.key"#;
+
+/// Returns the commands that replace files with those that `fill` writes to `.new/pki`. A member
+/// that found its revocation list half written, or without the right owner, would refuse everyone.
+pub(super) fn replace_files(fill: &str) -> String {
+    format!(
+        "cd /etc/etcd && rm -rf .new && mkdir -m 700 .new && {fill} &&
          if grep -qsvxFf .new/pki/changes pki/changes; then rm -rf .new;
          echo This copy of the folder is outdated: see docs/operate/certificates.md; exit 1; fi &&
-         chown -R etcd: .new && sync .new/pki/* && mv -f .new/pki/* pki && rm -rf .new'";
+         chown -R etcd: .new && sync .new/pki/* && mv -f .new/pki/* pki && rm -rf .new"
+    )
+}
 
-/// Returns the commands that install and start some members.
-pub(super) fn start(folder: &Path, hosts: &[Host]) -> String {
-    format!("     {START}\n{}", copy(folder, hosts, "etcd.conf.yml pki", "START"))
+/// Returns the commands that give all hosts the folder's keys of the backups.
+pub(super) fn add_backup_keys(folder: &Folder) -> Result<String, Error> {
+    let add = format!("ssh root@$host \"$ADD_KEYS\" <{}/{BACKUP_KEY}", folder.word());
+    Ok(format!("     ADD_KEYS='{ADD_KEYS}'\n{}", for_each(&folder.hosts()?, &add)))
+}
+
+/// Returns the commands that install and start some members, with these files of theirs.
+pub(super) fn start(folder: &Path, hosts: &[Host], files: &str) -> String {
+    format!("     {START}\n{}", copy(folder, hosts, files, "START"))
 }
 
 /// Returns the commands that replace some files of running members. Writes the list of changes
@@ -37,7 +51,7 @@ pub(super) fn start(folder: &Path, hosts: &[Host]) -> String {
 pub(super) fn send(folder: &Folder, hosts: &[Host], files: &str) -> Result<String, Error> {
     folder.merge_changes(None)?;
     let lines = copy(&folder.path, hosts, &format!("{files} {CHANGES}"), "UNPACK");
-    Ok(format!("     {UNPACK}\n{lines}"))
+    Ok(format!("     UNPACK='{}'\n{lines}", replace_files("tar -C .new -x")))
 }
 
 /// Returns further lines for [`send`], for hosts that need only the list of changes.

@@ -1,13 +1,16 @@
 //! `cert client`, `cert admin` and `cert member`: the certificates of a new holder.
 
+use std::collections::BTreeSet;
+
 use pintle_cli::{FlagKind, flag};
 
 use super::open;
 use crate::commands::Command;
+use crate::setup::files::{read, read_all, write};
 use crate::setup::folder::{CLIENT_CA, CONFIG, Folder, PEER_CA};
 use crate::setup::host::{Host, check_name, list};
 use crate::setup::register::{Holder, Kind};
-use crate::setup::{cluster, own_contexts, shell_word, steps};
+use crate::setup::{cluster, config_file, own_contexts, shell_word, steps};
 use crate::{Context, Error};
 
 pub(super) const CLIENT: Command = Command {
@@ -96,26 +99,67 @@ async fn add_member(context: &mut Context) -> Result<(), Error> {
     let (mut folder, member) = open(context, "member DIR NAME=ADDRESS")?;
     let others = folder.hosts()?;
     let host = Host::parse(&member, &others)?;
-    let join = format!("join: {}", list(&others, Host::peer_url));
+    let (config, differing) = shared_config(&folder, &others, &host)?;
     folder.check_clients_are_ready()?;
     folder.check_can_issue(CLIENT_CA)?;
     folder.check_can_issue(PEER_CA)?;
     let pintle = own_contexts::pintle(context, &folder)?;
-    folder.add_host(&host, &host.config(&join, true))?;
+    folder.add_host(&host, &config)?;
+    copy_shared_files(&folder, &others, &host)?;
+    folder.write_join(false)?;
+    if !differing.is_empty() {
+        let keys = Vec::from_iter(differing).join(", ");
+        context.write_error_line(format_args!(
+            "Warning: the other hosts differ in these settings, so {} lacks them: {keys}",
+            host.name
+        ))?;
+    }
     let user = crate::setup::folder::host_user(&host.name);
     if !cluster::host_users(&folder)?.contains(&user)
         || add_user(context, &folder, &pintle, &user).await?
     {
         own_contexts::follow_hosts(context, &folder, &others)?;
     }
+    let paths = read_all(&folder.host_dir(&host.name))?.into_keys();
+    let tops = paths.filter_map(|path| Some(shell_word(path.split('/').next()?.as_ref())));
+    let files = Vec::from_iter(BTreeSet::from_iter(tops)).join(" ");
     context.write_line(format_args!(
-        "If the others have backups or further settings, add these to {}.\n\
+        "{} has the settings that the other hosts share in this folder.\n\
          Install pintle's package on the host. The member joins by itself when you start it:\n\
          {}\n{}",
         folder.host_dir(&host.name).join(CONFIG).display(),
-        steps::start(&folder.path, &[host]),
+        steps::start(&folder.path, &[host], &files),
         steps::update_join(&folder.hosts()?)
     ))
+}
+
+/// Returns the config file of a new host, and the keys in which the other hosts differ.
+fn shared_config(
+    folder: &Folder,
+    others: &[Host],
+    host: &Host,
+) -> Result<(String, BTreeSet<String>), Error> {
+    let mut texts = Vec::new();
+    for other in others {
+        // This names the file if it is invalid.
+        folder.settings(other)?;
+        let text = read(&folder.host_dir(&other.name).join(CONFIG))?;
+        texts.push(config_file::with_address(&text, std::slice::from_ref(other), host));
+    }
+    let template = host.config(&format!("join: {}", list(others, Host::peer_url)), true);
+    config_file::with_shared(&template, &texts).map_err(Error::failed)
+}
+
+/// Gives a new host the further files that all others have, such as one with quotas.
+fn copy_shared_files(folder: &Folder, others: &[Host], host: &Host) -> Result<(), Error> {
+    let files_of = |host: &Host| read_all(&folder.host_dir(&host.name));
+    let (all, own) = (others.iter().map(files_of).collect::<Result<Vec<_>, _>>()?, files_of(host)?);
+    for (path, content) in all[0].iter().filter(|(path, _)| !own.contains_key(*path)) {
+        if all.iter().all(|files| files.get(path) == Some(content)) {
+            write(&folder.host_dir(&host.name).join(path), content)?;
+        }
+    }
+    Ok(())
 }
 
 /// Creates a user with the role `root`, or prints the commands for that. Returns whether it exists.

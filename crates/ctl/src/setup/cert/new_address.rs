@@ -3,6 +3,7 @@
 use super::open;
 use crate::commands::Command;
 use crate::setup::authority::{read_certificate, read_key};
+use crate::setup::config_file::with_address;
 use crate::setup::files::{read, write};
 use crate::setup::folder::{CONFIG, Folder};
 use crate::setup::host::{Host, list};
@@ -33,12 +34,11 @@ fn run(context: &mut Context) -> Result<(), Error> {
     let known = folder.register.earlier_addresses.entry(name.clone()).or_default();
     known.insert(before.address);
     known.retain(|address| others.iter().all(|other| other.address != *address));
-    let earlier = known.iter().map(|address| Host::parse(&format!("{name}={address}"), &[]));
-    let mut earlier = earlier.collect::<Result<Vec<_>, _>>()?;
+    let mut earlier = folder.earlier_addresses(&host);
     certify(&mut folder, &host)?;
     for other in folder.hosts()? {
         let path = folder.host_dir(&other.name).join(CONFIG);
-        write(&path, edit_config(&read(&path)?, &earlier, &host))?;
+        write(&path, with_address(&read(&path)?, &earlier, &host))?;
     }
     let text = describe_steps(&folder, &own_contexts::pintle(context, &folder)?, &earlier, host)?;
     earlier.extend(others);
@@ -61,18 +61,7 @@ fn certify(folder: &mut Folder, host: &Host) -> Result<(), Error> {
     folder.note_change()
 }
 
-/// Replaces the address in the URLs of the ports 2379 to 2381.
-fn edit_config(config: &str, earlier: &[Host], host: &Host) -> String {
-    let edit = |line: &str| {
-        let new = if line.starts_with("listen-") { host.in_listen_url() } else { host.in_url() };
-        earlier.iter().fold(line.to_owned(), |line, old| {
-            line.replace(&format!("//{}:23", old.in_url()), &format!("//{new}:23"))
-        })
-    };
-    config.split_inclusive('\n').map(edit).collect()
-}
-
-/// Returns [`edit_config`] as a command, since the files on the hosts have further settings.
+/// Returns [`with_address`] as a command, since the files on the hosts have further settings.
 fn edit_command(earlier: &[Host], host: &Host) -> String {
     let old =
         list(earlier, |it| it.in_url().replace('[', "[[]").replace('.', "[.]")).replace(',', "|");

@@ -12,9 +12,7 @@ use super::open;
 use crate::commands::Command;
 use crate::setup::authority::read_certificate;
 use crate::setup::files::{create_parent, directories};
-use crate::setup::folder::{
-    BACKUP_KEY, CLIENT_CA, CertificateFile, Folder, REVOCATION_LIST, host_user,
-};
+use crate::setup::folder::{CLIENT_CA, CertificateFile, Folder, REVOCATION_LIST, host_user};
 use crate::setup::register::{Holder, Kind, Rotation};
 use crate::setup::{at, cluster, own_contexts, random_hex, steps};
 use crate::{Context, Error};
@@ -29,11 +27,6 @@ pub(super) const COMMAND: Command = Command {
     is_newer: true,
     ..Command::EMPTY
 };
-
-/// Puts the keys on standard input before those that a host has, and drops none.
-const ADD_KEYS: &str = r#"ADD_KEYS='cd /etc/etcd/pki && umask 077 &&
-         awk "seen[\$0]++ == 0" - backup.key >.new &&
-         chown etcd: .new && sync .new && mv -f .new backup.key'"#;
 
 async fn run(context: &mut Context) -> Result<(), Error> {
     let (mut folder, name) = open(context, "revoke DIR NAME")?;
@@ -69,6 +62,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         folder.write_revocation_lists()?;
     }
     if holder.kind == Kind::Host {
+        folder.write_join(false)?;
         own_contexts::follow_hosts(context, &folder, &hosts)?;
     }
     let pintle = own_contexts::pintle(context, &folder)?;
@@ -212,6 +206,9 @@ fn withdraw(folder: &mut Folder, holder: &Holder, dir: &Path) -> Result<(), Erro
         folder.register.add(holder, &info.serial);
     }
     folder.register.revoke(holder);
+    if holder.kind == Kind::Host {
+        folder.register.earlier_addresses.remove(&holder.name);
+    }
     if !folder.register.is_complete && folder.register.rotation == Some(Rotation::Withdrawal) {
         // The last step sends the list, so it must be taken again.
         folder.register.rotation = Some(Rotation::HostKeys);
@@ -252,7 +249,10 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
     match holder.kind {
         Kind::Host => {
             all.push(steps::update_join(&hosts));
-            all.extend(backup_key_steps(folder, pintle)?);
+            all.push(format!(
+                "Its disk has the key of the backups. Add a new key, and keep the old ones:\n{}",
+                steps::add_backup_keys(folder)?
+            ));
         }
         Kind::Admin => all.push(format!(
             "If {name} has had more than its own three files, such as this folder or a login on the\n   \
@@ -273,25 +273,4 @@ fn describe_steps(folder: &Folder, holder: &Holder, pintle: &str) -> Result<Vec<
     }
     all.push(steps::update_copy(folder));
     Ok(all)
-}
-
-fn backup_key_steps(folder: &Folder, pintle: &str) -> Result<[String; 2], Error> {
-    let hosts = folder.hosts()?;
-    let add = format!("ssh root@$host \"$ADD_KEYS\" <{}/{BACKUP_KEY}", folder.word());
-    let warning = match hosts.len() {
-        3.. => "",
-        _ => {
-            "\n   With fewer than three members that pauses the cluster, so you may add a host before."
-        }
-    };
-    Ok([
-        format!(
-            "Its disk has the key of the backups. Add a new key, and keep the old ones:\n     {ADD_KEYS}\n{}",
-            steps::for_each(&hosts, &add)
-        ),
-        format!(
-            "If backups are on, restart the members, so that they use the new key.{warning}\n{}",
-            steps::one_at_a_time(&hosts, pintle, "systemctl restart pintle")
-        ),
-    ])
 }
