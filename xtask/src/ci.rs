@@ -42,7 +42,7 @@ const STEPS: &[(&str, Step)] = &[
     ("doc", |ci| ci.doc()),
     ("ignored", |ci| ci.test(true)),
     ("kubelet", |ci| ci.script("testing/e2e/kubelet/run", "chart-install", "root, or a kubelet")),
-    ("ansible", |ci| ci.script("testing/e2e/ansible/run", "trial", "root, or Ansible")),
+    ("ansible", |ci| ci.script("testing/e2e/ansible/run", "trial deploy", "root, or Ansible")),
 ];
 
 /// The exit code of a script whose prerequisite is missing.

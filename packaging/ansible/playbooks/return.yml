@@ -32,7 +32,7 @@
       when: not ansible_check_mode
 
 - name: Report
-  hosts: pintle_order[0]
+  hosts: pintle_order[-1]
   gather_facts: false
   become: true
   strategy: linear

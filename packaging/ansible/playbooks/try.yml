@@ -47,7 +47,7 @@
       when: not ansible_check_mode and pintle_raise_version | default(false) | bool
 
 - name: Report
-  hosts: pintle_order[0]
+  hosts: pintle_order[-1]
   gather_facts: false
   become: true
   strategy: linear

@@ -46,6 +46,16 @@ ETCD_PEER_KEY_FILE=/etc/etcd/tls/peer.key
 ETCD_PEER_TRUSTED_CA_FILE=/etc/etcd/tls/peer-ca.crt
 ETCD_PEER_CLIENT_CERT_AUTH=true
 END
+  # The third member has the same options in a config file.
+  if [[ $1 == c ]]; then
+    awk -F = '{ key = tolower(substr($1, 6)); gsub("_", "-", key); value = substr($0, length($1) + 2) }
+      key ~ /^peer-/ { peer = peer "\n  " substr(key, 6) ": " value; next }
+      key ~ /-(file|auth)$/ { client = client "\n  " key ": " value; next }
+      { print key ": " value }
+      END { print "client-transport-security:" client "\npeer-transport-security:" peer }' \
+      "$root/etc/etcd/etcd.conf" | sed 's/retention: 1/retention: "1"/' >"$root/etc/etcd/etcd.yml"
+    echo ETCD_CONFIG_FILE=/etc/etcd/etcd.yml >"$root/etc/etcd/etcd.conf"
+  fi
   # With `; true`, the shell stays the main process.
   cat >"$root/etc/systemd/system/etcd.service" <<END
 [Service]

@@ -55,8 +55,8 @@ create_network() {
   ip address add 10.0.0.254/24 dev lan
   ssh-keygen -q -t ed25519 -N '' -f key
   printf '%s\n' "IdentityFile $PWD/key" 'UserKnownHostsFile /dev/null' 'StrictHostKeyChecking no' \
-    'LogLevel error' 'ConnectTimeout 5' 'ControlMaster auto' 'ControlPersist 10m' \
-    'ControlPath /run/ssh-%C' >ssh_config
+    'LogLevel error' 'ConnectTimeout 5' 'ServerAliveInterval 5' 'ControlMaster auto' \
+    'ControlPersist 10m' 'ControlPath /run/ssh-%C' >ssh_config
   trap save_logs EXIT
 }
 

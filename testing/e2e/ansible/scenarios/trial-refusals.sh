@@ -6,7 +6,7 @@ start_etcd
 before=$(processes)
 
 step "a group without hosts, a wrong password and a wrong service"
-refuses 'no hosts in other' "$TRY_ONE" -e pintle_hosts=other
+refuses 'no hosts in other' "$TRY_ONE" -e pintle_hosts=other --limit a
 refuses 'authentication failed' "$TRY_ONE" -e pintle_password=wrong
 refuses 'no service other' "$TRY_ONE" -e pintle_service=other
 
@@ -20,10 +20,16 @@ on b 'systemctl stop etcd-events; rm /etc/systemd/system/etcd-events.service; sy
 
 step "a host cannot be reached"
 ip link set to-c down
-refuses 'UNREACHABLE' "$TRY_ALL" -e pintle_wait=5s -e ansible_ssh_common_args=-oControlPath=none
+refuses 'UNREACHABLE' "$TRY_ALL" -e pintle_wait=5s
 refuses 'c (https://10.0.0.3:2379) does not answer' "$TRY_ALL" --limit a,b
 ip link set to-c up
 eventually client restart wait
+
+step "another file of the service removes its variables"
+on a 'mkdir -p /etc/systemd/system/etcd.service.d && cd /etc/systemd/system/etcd.service.d &&
+  printf "[Service]\nEnvironment=\n" >override.conf'
+refuses 'removes ETCD_MAX_CLUSTER_VERSION' "$TRY_ONE" --limit a
+on a 'rm /etc/systemd/system/etcd.service.d/override.conf'
 
 step "a warning, and a rehearsal without writes"
 client user add idle --no-password
@@ -49,13 +55,15 @@ on "$other" 'pkill -CONT -x etcd'
 prints "$before" processes
 
 step "return mends a member that does not start, and starts a stopped one"
-on "$swapped" 'systemctl stop etcd'
+on "$swapped" 'systemctl stop etcd && cp /var/lib/pintle-trial/pintle /usr/local/bin/etcd'
 on "$other" 'systemctl stop etcd'
 play "$RETURN"
 prints 'etcd etcd etcd' programs
 check_writes
 
 step "after the version has risen, etcd cannot return"
+play "$RAISE" --check
+grep -q 'no longer return' played || fail "--check hides that the version rises"
 play "$RAISE"
 prints 3.7 way_back
 changes_nothing "$RAISE"

@@ -3,7 +3,9 @@
 # because variables and arguments would show in the list of processes.
 - name: Ask pintle {{ pintle_arguments[:2] | reject('match', '-') | join(' ') }}
   ansible.builtin.command:
-    argv: "{{ [pintle_tool] + pintle_arguments + pintle_login | reject('match', '--[a-z]+=$') | list + ['--write-out=json'] }}"
+    argv: >-
+      {{ pintle_without_variables + [pintle_tool] + pintle_arguments + ['--write-out=json']
+         + pintle_login | reject('match', '--[a-z]+=$') | list }}
     stdin: "{{ pintle_password }}"
     expand_argument_vars: false
   no_log: "{{ pintle_password | string | length > 0 }}"
@@ -13,7 +15,4 @@
   failed_when: false
 
 - name: Stop at an error
-  ansible.builtin.assert:
-    that: pintle_reply.rc | default(1) == 0 or 'verdict' in pintle_answer
-    fail_msg: "{{ pintle_finding_lines + pintle_reply.stderr_lines | default([]) or [pintle_reply.msg | default('')] }}"
-    quiet: true
+  ansible.builtin.import_tasks: stop_at_error.yml

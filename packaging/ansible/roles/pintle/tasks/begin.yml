@@ -15,13 +15,13 @@
   block:
     - name: Create the directory
       ansible.builtin.file:
-        path: "{{ pintle_directory }}"
+        path: "{{ pintle_files }}"
         state: directory
         mode: "0700"
 
     - name: Create a temporary one, since a check leaves nothing behind
       ansible.builtin.tempfile:
-        path: "{{ pintle_directory | dirname }}"
+        path: "{{ pintle_directory }}"
         state: directory
       register: pintle_temporary
       when: ansible_check_mode
@@ -45,6 +45,11 @@
     - name: Start it
       ansible.builtin.include_tasks: steps.yml
       when: pintle_plan.steps.restart
+
+    - name: Say that a stopped member cannot be checked
+      ansible.builtin.debug:
+        msg: A real run starts this member, and checks it then.
+      when: ansible_check_mode and pintle_plan.steps.restart
 
     - name: Check the running member
       ansible.builtin.include_tasks: check.yml

@@ -29,3 +29,11 @@
         msg: "{{ pintle_plan.steps }}"
       when: ansible_check_mode
       changed_when: true
+
+- name: Show that a real run would raise the version
+  ansible.builtin.debug:
+    msg: The member restarts without ETCD_MAX_CLUSTER_VERSION. An etcd before 3.7 can then no longer return.
+  when:
+    - ansible_check_mode and pintle_goal == 'try' and pintle_raise_version | bool
+    - pintle_plan.steps.hold is not none or pintle_plan.holds != ''
+  changed_when: true

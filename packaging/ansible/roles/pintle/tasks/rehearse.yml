@@ -10,7 +10,7 @@
 - name: Rehearse before the first swap
   when: pintle_plan.is_first_swap and inventory_hostname == groups.pintle_order[0] and not ansible_check_mode
   vars:
-    pintle_snapshot: "{{ pintle_directory }}/{{ pintle_service }}-before.db"
+    pintle_snapshot: "{{ pintle_files }}/{{ pintle_service }}-before.db"
   block:
     # A snapshot lacks the keys of the v2 API, of which the check has warned.
     - name: Save a snapshot

@@ -4,7 +4,7 @@
 - name: Store what only the process shows, in case it does not start again
   ansible.builtin.copy:
     content: "{{ pintle_plan.member | to_nice_json }}\n"
-    dest: "{{ pintle_directory }}/{{ pintle_service }}.json"
+    dest: "{{ pintle_files }}/{{ pintle_service }}.json"
     mode: "0600"
   when: pintle_plan.process is not none and pintle_plan.steps.restart
 
@@ -35,13 +35,18 @@
 
     - name: Let systemd read it
       ansible.builtin.systemd_service:
+        name: "{{ pintle_service }}"
         daemon_reload: true
+      register: pintle_unit
 
-- name: Wait until the member may stop
-  ansible.builtin.import_tasks: ask.yml
-  vars:
-    pintle_arguments: "{{ ['restart', 'begin', pintle_plan.member.name, pintle_endpoints] + pintle_restart_flags }}"
-  when: pintle_plan.process is not none and pintle_plan.steps.restart
+    - name: Stop unless the variable will reach the member
+      ansible.builtin.assert:
+        that:
+          - ('ETCD_MAX_CLUSTER_VERSION=' ~ pintle_plan.steps.hold) in pintle_unit.status.Environment | default('')
+          - "'ETCD_MAX_CLUSTER_VERSION' not in pintle_unit.status.UnsetEnvironment | default('')"
+        fail_msg: Another file of the service removes ETCD_MAX_CLUSTER_VERSION. See `systemctl cat {{ pintle_service }}`.
+        quiet: true
+      when: not ansible_check_mode
 
 - name: Replace the program
   ansible.builtin.copy:
@@ -55,17 +60,26 @@
   ansible.builtin.file:
     path: "{{ pintle_hold_file }}"
     state: absent
-  register: pintle_release
   when: pintle_plan.steps.release
+
+- name: Let systemd see that
+  ansible.builtin.systemd_service:
+    daemon_reload: true
+  when: pintle_plan.steps.release
+
+- name: Wait until the member may stop
+  ansible.builtin.import_tasks: ask.yml
+  vars:
+    pintle_arguments: "{{ ['restart', 'begin', pintle_plan.member.name, pintle_endpoints] + pintle_restart_flags }}"
+  when: pintle_plan.process is not none and pintle_plan.steps.restart
 
 # A member that did not serve may need the next host for a quorum, so nothing waits for it.
 - name: Restart the member
   ansible.builtin.systemd_service:
     name: "{{ pintle_service }}"
-    state: "{{ 'restarted' if pintle_plan.process is not none and pintle_plan.steps.restart else 'started' }}"
+    state: "{{ 'restarted' if pintle_plan.process is not none else 'started' }}"
     no_block: "{{ not pintle_answer.serves | default(false) }}"
-    daemon_reload: true
-  when: pintle_plan.steps.restart or pintle_release is changed
+  when: pintle_plan.steps.restart
 
 - name: See that the swap has worked
   ansible.builtin.include_tasks: verify.yml

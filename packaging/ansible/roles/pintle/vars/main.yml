@@ -1,7 +1,14 @@
 ---
-pintle_tool: "{{ pintle_temporary.path if ansible_check_mode else pintle_directory }}/pintle"
+pintle_files: "{{ pintle_directory }}/pintle-trial"
+pintle_tool: "{{ pintle_temporary.path if ansible_check_mode else pintle_files }}/pintle"
 pintle_hold_file: /etc/systemd/system/{{ pintle_service | regex_replace('[.]service$') }}.service.d/max-cluster-version.conf
 
+pintle_folder_path: "{{ pintle_folder | expanduser | realpath }}"
+pintle_package_path: /var/cache/pintle/pintle.{{ 'rpm' if pintle_package | urlsplit('path') is search('[.]rpm$') else 'deb' }}
+
+# pintle refuses a variable beside its flag, and the host's own variables may select another cluster.
+pintle_without_variables: [env, -uETCDCTL_ENDPOINTS, -uETCDCTL_CACERT, -uETCDCTL_CERT, -uETCDCTL_KEY, -uETCDCTL_USER,
+                           -uETCDCTL_PASSWORD, -uETCDCTL_WRITE_OUT, -uETCDCTL_COMMAND_TIMEOUT, -uETCDCTL_CONTEXT]
 pintle_login:
   - --cacert={{ pintle_cacert }}
   - --cert={{ pintle_cert }}
@@ -10,8 +17,8 @@ pintle_login:
 pintle_restart_flags:
   - --wait={{ pintle_wait }}
   - --accept-downtime={{ pintle_accept_downtime | bool }}
-pintle_plan_flags: "{{ pintle_restart_flags + ['--service=' ~ pintle_service, '--directory=' ~ pintle_directory] }}"
-pintle_endpoints: --endpoints={{ pintle_plan.member.endpoints | join(',') }}
+pintle_plan_flags: "{{ pintle_restart_flags + ['--service=' ~ pintle_service, '--directory=' ~ pintle_files] }}"
+pintle_endpoints: --endpoints={{ pintle_plan.member.endpoints | default([]) | join(',') }}
 
 # The answer to the last question of ask.yml. A prompt for the password can precede it.
 pintle_answer: "{{ (['{}'] + pintle_reply.stdout_lines | default([]) | select('match', '[{]') | list) | last | from_json }}"
