@@ -74,9 +74,11 @@ fn the_commands_of_the_page_work() {
     assert!(block("prune").contains("would delete 0 objects"));
     assert!(block("snapshot").contains(&format!("restored revision {revision} ")));
     let time = &backup.json("list", &[&key_file])["ranges"][0]["end"]["time"];
-    let dry_run = run(&backup, ("", 0), &format!("TIME={time}\n{}", guide.block("dry-run")));
+    // `guides::operator` runs the restore of the manual, which has the paths of an installation.
+    let restore = "pintle backup restore \"$URL\" --backup-key-file backup.key --data-dir new.etcd";
+    let dry_run = run(&backup, ("", 0), &format!("{restore} --to-time {time} --dry-run"));
     assert!(dry_run.contains(&format!("would restore revision {newest} ")));
-    block("restore");
+    run(&backup, ("", 0), restore);
     let start =
         "pintle --initial-backup \"$URL\" --backup-url \"$URL\" --backup-key-file backup.key\n";
     assert_eq!(guide.block("initial"), start);

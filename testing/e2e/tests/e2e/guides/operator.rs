@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::secure_cluster::{restart_members, start_members};
+use super::secure_cluster::{backup_steps, restart_members, start_members};
 use crate::monitoring::check_queries;
 use crate::monitoring::prometheus::Prometheus;
 
@@ -37,7 +37,8 @@ fn alerts_announce_bad_days_and_the_manual_leads_out_of_them() {
     operator.claim_the_backups();
     // Only damage raises this alarm.
     check_queries(&operator.prometheus, &["CORRUPT"]);
-    operator.lose_the_quorum(0.., &["restore"]);
+    operator.lose_the_quorum(0.., &["preview", "restore"]);
+    operator.restore_a_snapshot();
     operator.troubleshooting.assert_complete();
     operator.recovery.assert_complete();
 }
@@ -53,7 +54,7 @@ impl<'a> Operator<'a> {
         };
         start_members(&hosts[0], "quota-backend-bytes: 4000000");
         operator.run(Guide::read_page("operate/security.md").block("application"));
-        operator.run(Guide::read("secure-cluster.md").block("backups"));
+        operator.run(&backup_steps());
         for host in hosts {
             host.run(WRITE_QUOTAS);
         }
@@ -156,6 +157,18 @@ impl<'a> Operator<'a> {
         self.check_whole();
     }
 
+    fn restore_a_snapshot(&self) {
+        self.run("pintle snapshot save backup.db && pintle put app/later 1");
+        self.run_on_all("stop");
+        self.run(self.recovery.block("snapshot"));
+        self.run_on_all("start");
+        self.check_whole();
+    }
+
+    fn run_on_all(&self, block: &str) {
+        self.hosts.iter().for_each(|host| drop(host.run(self.recovery.block(block))));
+    }
+
     /// Wipes these hosts, and makes a new cluster on the first one with blocks of the manual.
     fn lose_the_quorum(&self, lost: std::ops::RangeFrom<usize>, remedy: &[&str]) {
         let is_shipped =
@@ -169,14 +182,11 @@ impl<'a> Operator<'a> {
         self.hosts[lost].iter().for_each(|host| drop(host.run("systemctl start pintle")));
         self.prometheus.wait_for_alert("EtcdMemberWaiting", true);
 
-        let on_all = |block| {
-            self.hosts.iter().for_each(|host| drop(host.run(self.recovery.block(block))));
-        };
-        on_all("stop");
+        self.run_on_all("stop");
         for block in remedy {
             self.run(self.recovery.block(block));
         }
-        on_all("start");
+        self.run_on_all("start");
         self.check_whole();
         for name in [alert, "EtcdMemberWaiting", "EtcdMemberDown"] {
             self.prometheus.wait_for_alert(name, false);

@@ -2,7 +2,9 @@
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::secure_cluster::{QUICK_CHANGES, restart_members, start_folder, start_members};
+use super::secure_cluster::{
+    QUICK_CHANGES, backup_steps, restart_members, start_folder, start_members,
+};
 
 const FUNCTIONS: &str =
     concat!(". '", env!("CARGO_MANIFEST_DIR"), "/tests/e2e/guides/second_year.sh'\n");
@@ -18,7 +20,7 @@ fn begin(admin: &Host, block: &str) {
 
 /// Turns backups on, and starts a client that writes all the time.
 fn first_day(admin: &Host) {
-    admin.run(Guide::read("secure-cluster.md").block("backups"));
+    admin.run(&backup_steps());
     restart_members(admin);
     admin.write("/writer.sh", &format!("{FUNCTIONS}write_for_ever"));
     admin.write("/etc/systemd/system/writer.service", "[Service]\nExecStart=bash writer.sh\n");
@@ -45,7 +47,7 @@ const DEPARTED_ADMINISTRATOR: &str = "pintle cert revoke prod root >output; take
     pintle user list
     refuses 'last administrator' pintle cert revoke prod oncall";
 
-/// The list must work before the restarts that follow it.
+/// The list must work before the steps that follow it.
 const RETIRED_HOST: &str = "hold first/hosts/c/pki/join 10.0.0.1:2379
     hold first/hosts/c/pki/peer 10.0.0.2:2380
     sed -n '/^3[.]/,$p' output >later; sed -i '/^3[.]/,$d' output; take_steps
@@ -103,8 +105,8 @@ fn every_key_is_taken_back_while_a_client_writes() {
     event(guide.block("renew"), RENEWAL);
     event(guide.block("revoke"), LEAKED_KEY);
     event(":", DEPARTED_ADMINISTRATOR);
-    let add = format!("echo '{QUICK_CHANGES}' >>prod/hosts/d/etcd.conf.yml; take_steps; whole 4");
-    event(members.block("host-add"), &add);
+    let add = "grep ^backup-url prod/hosts/d/etcd.conf.yml; take_steps; whole 4";
+    event(members.block("host-add"), add);
     event(members.block("host-retire"), RETIRED_HOST);
     let moved = "ln -s 10.0.0.2 ../10.0.0.5; take_steps; await curl -sf 10.0.0.5:2381/readyz
         whole 3; pintle --endpoints https://10.0.0.5:2379 get a
@@ -170,8 +172,8 @@ fn a_folder_of_the_first_layout_a_lost_one_and_an_expired_one_have_a_way_on() {
     admin.run(Guide::read_page("operate/certificates.md").block("fetch"));
     run(admin, AFTER_THE_LOSS);
     run(admin, EXPIRED_AUTHORITIES);
-    admin.run(Guide::read_page("operate/certificates.md").block("backup-key"));
-    admin.run("cmp prod/authority/backup.key /etc/etcd/pki/backup.key");
+    begin(admin, Guide::read_page("operate/certificates.md").block("backup-key"));
+    run(admin, "take_steps; cmp prod/authority/backup.key /etc/etcd/pki/backup.key");
     restart_members(admin);
     run(admin, COPY_DURING_A_ROTATION);
     run(admin, "systemctl stop pintle; refuses 'would stop without c' pintle cert revoke prod c");

@@ -7,6 +7,23 @@ use crate::clients::find_client;
 /// Members that refuse changes for five seconds after a start would only make a test longer.
 pub(super) const QUICK_CHANGES: &str = "strict-reconfig-check: false";
 
+/// The steps that `init` prints, for those without Ansible.
+const START: &str = r#"START='mkdir -p /etc/etcd && tar -C /etc/etcd -xk && chown -R etcd: /etc/etcd &&
+    systemctl enable pintle && systemctl restart --no-block pintle'
+tar -C prod/hosts/a -c etcd.conf.yml pki | ssh root@10.0.0.1 "$START"
+tar -C prod/hosts/b -c etcd.conf.yml pki | ssh root@10.0.0.2 "$START"
+tar -C prod/hosts/c -c etcd.conf.yml pki | ssh root@10.0.0.3 "$START"
+"#;
+const AUTH: &str = "pintle context use prod
+pintle user add root --no-password --command-timeout 60s
+pintle auth enable --command-timeout 60s
+";
+const JOIN: &str = "for host in 10.0.0.1 10.0.0.2 10.0.0.3; do
+    echo 'join: https://10.0.0.1:2380,https://10.0.0.2:2380,https://10.0.0.3:2380' |
+        ssh root@$host 'grep -q ^join: /etc/etcd/etcd.conf.yml || cat >>/etc/etcd/etcd.conf.yml'
+done
+";
+
 /// Sets up the cluster of the guide from the first host, with further lines in its config files.
 pub(super) fn start_members(admin: &Host, settings: &str) {
     let guide = Guide::read("secure-cluster.md");
@@ -18,9 +35,16 @@ pub(super) fn start_members(admin: &Host, settings: &str) {
 
 /// Starts the members of an existing folder, and turns authentication on.
 pub(super) fn start_folder(admin: &Host) {
-    let guide = Guide::read("secure-cluster.md");
     admin.run("pintle context set prod --command-timeout 20s");
-    admin.run(&["start", "auth", "join"].map(|name| guide.block(name)).concat());
+    admin.run(&[START, AUTH, JOIN].concat());
+}
+
+/// Returns the commands that turn backups on in the folder, and without Ansible on the hosts.
+pub(super) fn backup_steps() -> String {
+    let edit = r#"for host in 10.0.0.1 10.0.0.2 10.0.0.3; do
+        ssh root@$host 'sed -i "s/^# backup-/backup-/" /etc/etcd/etcd.conf.yml'
+    done"#;
+    format!("{}{edit}", Guide::read("secure-cluster.md").block("backups"))
 }
 
 pub(super) fn restart_members(admin: &Host) {
@@ -63,15 +87,13 @@ ssh root@10.0.0.3 systemctl stop pintle; says 'Connection refused'
 
 #[test]
 #[ignore = "needs etcd, and clients in other languages"]
-fn twelve_commands_lead_to_a_secure_cluster_that_renews_and_reports_outages() {
+fn the_printed_steps_lead_to_a_secure_cluster_that_renews_and_reports_outages() {
     let (network, guide) = (Network::new("guide-secure", 3), Guide::read("secure-cluster.md"));
     let admin = &network.hosts[0];
     let run = |script: &str| admin.run(script);
     let printed = run(&format!("{} | printed", guide.block("init").trim()));
-    let steps = ["start", "auth", "join", "application"].map(|name| guide.block(name)).concat();
+    let steps = [START, AUTH, JOIN, guide.block("application")].concat();
     assert_eq!(printed, admin.localize(&steps));
-    let is_command = |line: &&str| !line.starts_with(' ') && *line != "done";
-    assert!(steps.lines().filter(is_command).count() < 12, "`init` is one more");
     assert!(run(&steps).contains("Alarms:  none\nAuth:    on"));
     let python = find_client("python").join("python/bin/python");
     let etcdctl = pintle_testkit::etcd_binary("etcdctl");
@@ -84,8 +106,10 @@ fn twelve_commands_lead_to_a_secure_cluster_that_renews_and_reports_outages() {
     run(SHOWS_RENEWED);
     run(&as_application);
     run(OUTAGES);
-    // `operator.rs` runs it.
-    guide.block("backups");
+    // `operator.rs` runs the first, and `testing/e2e/ansible` the others.
+    for name in ["backups", "collection", "deploy"] {
+        guide.block(name);
+    }
     guide.assert_complete();
 }
 
@@ -104,15 +128,15 @@ grep ^pintle_tls_client_certificates_expiring metrics
 #[ignore = "needs the programs of the guide"]
 fn a_step_that_is_left_out_fails_a_later_one_or_is_named_by_diagnose() {
     let guide = Guide::read("secure-cluster.md");
-    let steps = ["start", "auth", "join", "application"].map(|name| guide.block(name)).concat();
+    let steps = [START, AUTH, JOIN, guide.block("application")].concat();
     let line_with = |words| steps.lines().find(|line| line.contains(words)).unwrap();
     for (left_out, words) in [
-        (guide.block("start"), "a step has failed"),
+        (START, "a step has failed"),
         (line_with("hosts/c"), "a step has failed"),
-        (guide.block("auth"), "a step has failed"),
+        (AUTH, "a step has failed"),
         (line_with("user add"), "a step has failed"),
         (line_with("auth enable"), "authentication is off"),
-        (guide.block("join"), "could form an empty cluster"),
+        (JOIN, "could form an empty cluster"),
         ("nothing", "all is well"),
     ] {
         let network = Network::new("guide-missed", 3);

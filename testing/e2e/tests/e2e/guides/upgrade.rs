@@ -3,7 +3,7 @@
 use super::Guide;
 use super::host::Network;
 use super::second_year::run;
-use super::secure_cluster::{QUICK_CHANGES, restart_members};
+use super::secure_cluster::{QUICK_CHANGES, backup_steps, restart_members};
 use crate::upgrade::other_build;
 
 /// Makes `pintle` the older build, also in the services that the script starts.
@@ -58,12 +58,12 @@ fn a_folder_of_init_from_an_older_build_is_used_and_extended() {
     std::fs::create_dir(admin.file("old")).unwrap();
     std::os::unix::fs::symlink(other_build().path, admin.file("old/pintle")).unwrap();
     let run_old = |script: &str| run(admin, &format!("{AS_OLD_BUILD}{script}"));
-    let quicken = |host| format!("echo '{QUICK_CHANGES}' | tee -a prod/hosts/{host}/etcd.conf.yml");
+    let quicken = format!("echo '{QUICK_CHANGES}' | tee -a prod/hosts/*/etcd.conf.yml");
 
-    run_old(&format!("{} >output; {}", guide.block("init").trim(), quicken("*")));
+    run_old(&format!("{} >output; {quicken}", guide.block("init").trim()));
     run_old(FIRST_DAY);
     run(admin, MOUNT);
-    run_old(guide.block("backups"));
+    run_old(&backup_steps());
     run_old(RESTART);
     run_old("await pintle backup now --name first-day");
     run_old(SAME_PROGRAM);
@@ -73,7 +73,7 @@ fn a_folder_of_init_from_an_older_build_is_used_and_extended() {
     run(admin, SAME_PROGRAM);
     run(admin, USE);
     run(admin, NEW_APPLICATION);
-    run(admin, &format!("pintle cert member prod d=10.0.0.4 >output; {}", quicken("d")));
+    run(admin, "pintle cert member prod d=10.0.0.4 >output");
     for script in ["take_steps; whole 4", RENEWAL, ROTATION, USE, LOST_DISK, RESTORE] {
         run(admin, script);
     }
