@@ -23,6 +23,7 @@ mod survey;
 use std::path::Path;
 
 use pintle_cli::program::Program;
+use sha2::{Digest as _, Sha256};
 
 use crate::Error;
 use crate::commands::{Command, OWN_PROGRAM, Run};
@@ -55,6 +56,10 @@ fn random_hex<const BYTES: usize>() -> Result<String, Error> {
     getrandom::fill(&mut bytes)
         .map_err(|error| Error::failed(format!("no random numbers: {error}")))?;
     Ok(hex(&bytes))
+}
+
+fn sha256(bytes: impl AsRef<[u8]>) -> String {
+    hex(&Sha256::digest(bytes))
 }
 
 fn hex(bytes: &[u8]) -> String {

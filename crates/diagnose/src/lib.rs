@@ -52,7 +52,7 @@ pub use backups::MAX_BACKUP_OVERDUE_SECONDS;
 pub use certificates::certificates_in_use;
 pub use metrics::Metrics;
 pub use probe::{Checks, EndpointState, Error, examine, survey};
-pub use restart::Stop;
+pub use restart::{Stop, UnknownMember};
 
 /// Applies all rules. Among findings of one severity, the more important ones come first.
 pub fn findings(cluster: &Cluster) -> Vec<Finding> {

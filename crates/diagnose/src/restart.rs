@@ -21,18 +21,23 @@ pub enum Stop {
     Unsafe(String),
 }
 
+/// The reason why a name selects no member.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UnknownMember(pub String);
+
 impl Cluster {
     /// Returns the member with this id in hexadecimal, or the only one with this name.
-    pub fn find_member(&self, name: &str) -> Result<&Member, String> {
+    pub fn find_member(&self, name: &str) -> Result<&Member, UnknownMember> {
         if self.members().is_empty() {
-            return Err(self.describe_silence());
+            return Err(UnknownMember(self.describe_silence()));
         }
         let is_meant = |it: &&Member| it.name == name || format!("{:x}", it.id) == name;
         let all = self.names(self.members().iter().map(|it| it.id)).unwrap_or_default();
         match self.members().iter().filter(is_meant).collect::<Vec<_>>()[..] {
             [member] => Ok(member),
-            [] => Err(format!("the cluster has no member {name}, only {all}")),
-            _ => Err(format!("several members have the name {name}")),
+            [] => Err(UnknownMember(format!("the cluster has no member {name}, only {all}"))),
+            _ => Err(UnknownMember(format!("several members have the name {name}"))),
         }
     }
 
@@ -48,6 +53,11 @@ impl Cluster {
             _ => "fails to read or to write".to_owned(),
         };
         Some(format!("{} {reason}", self.name(member.id)))
+    }
+
+    /// Like [`Cluster::outage_of`], for a name or an id.
+    pub fn outage_of_named(&self, name: &str) -> Option<String> {
+        self.find_member(name).map_or_else(|unknown| Some(unknown.0), |it| self.outage_of(it))
     }
 
     /// Returns the reason why not all voters serve; `None` if they do.

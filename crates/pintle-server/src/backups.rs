@@ -147,20 +147,9 @@ impl Backups {
             if let Some(number) = target.identity().history {
                 target.note(BackupEvent::History(number));
             }
-            let (own, runtime) = (Arc::clone(target), new_runtime()?);
-            spawn("backup", running.clone(), move || shipping::run(&own, &runtime))?;
-            let (own, runtime) = (Arc::clone(target), new_runtime()?);
-            spawn("backup-upkeep", running.clone(), move || upkeep::run(&own, &runtime))?;
-            let (own, program) = (Arc::clone(target), program.cloned());
-            spawn("backup-rehearse", running.clone(), move || {
-                rehearsal::run(&own, program.as_deref())
-            })?;
+            spawn_threads(target, &running, program)?;
         }
-        // A pipe can be read only once.
-        if config.backups.key_file.is_file() {
-            let targets = backups.targets.clone();
-            spawn("backup-keys", running.clone(), move || key_file::run(&targets))?;
-        }
+        key_file::watch(&backups.targets, &running)?;
         metrics::show_health(node.metrics_registry(), &backups.targets);
         let (upload, claim, queue) = requests::queue();
         let (targets, runtime) = (backups.targets.clone(), new_runtime()?);
@@ -172,6 +161,20 @@ impl Backups {
         });
         Ok(Some(backups))
     }
+}
+
+/// Starts the threads of one target.
+fn spawn_threads(
+    target: &Arc<Target>,
+    running: &mpsc::Sender<()>,
+    program: Option<&PathBuf>,
+) -> std::io::Result<()> {
+    let (own, runtime) = (Arc::clone(target), new_runtime()?);
+    spawn("backup", running.clone(), move || shipping::run(&own, &runtime))?;
+    let (own, runtime) = (Arc::clone(target), new_runtime()?);
+    spawn("backup-upkeep", running.clone(), move || upkeep::run(&own, &runtime))?;
+    let (own, program) = (Arc::clone(target), program.cloned());
+    spawn("backup-rehearse", running.clone(), move || rehearsal::run(&own, program.as_deref()))
 }
 
 impl Drop for Backups {

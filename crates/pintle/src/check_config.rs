@@ -104,7 +104,12 @@ fn print_json(
         json!({ "text": text, "advice": problem.advice })
     });
     let (values, problems) = (Map::from_iter(values), Vec::from_iter(problems));
-    let report = json!({ "settings": values, "ignored": ignored, "warnings": warnings, "problems": problems });
+    let report = json!({
+        "settings": values,
+        "ignored": ignored,
+        "warnings": warnings,
+        "problems": problems,
+    });
     print(&format!("{report}\n"));
 }
 

@@ -1,4 +1,17 @@
 ---
+- name: Refuse a part of the hosts
+  hosts: all:localhost
+  gather_facts: false
+  strategy: linear
+  any_errors_fatal: true
+  tasks:
+    - name: Stop at --limit
+      ansible.builtin.assert:
+        that: ansible_limit is not defined
+        fail_msg: The playbook needs all hosts of the folder, so leave out --limit.
+        quiet: true
+      run_once: true  # noqa: run-once[task]
+
 - name: Read the folder
   hosts: localhost
   gather_facts: false

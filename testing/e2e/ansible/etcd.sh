@@ -48,7 +48,8 @@ ETCD_PEER_CLIENT_CERT_AUTH=true
 END
   # The third member has the same options in a config file.
   if [[ $1 == c ]]; then
-    awk -F = '{ key = tolower(substr($1, 6)); gsub("_", "-", key); value = substr($0, length($1) + 2) }
+    awk -F = '{ key = tolower(substr($1, 6)); gsub("_", "-", key) }
+      { value = substr($0, length($1) + 2) }
       key ~ /^peer-/ { peer = peer "\n  " substr(key, 6) ": " value; next }
       key ~ /-(file|auth)$/ { client = client "\n  " key ": " value; next }
       { print key ": " value }
@@ -80,8 +81,11 @@ start_etcd() {
   pintle cert client certificates tool --gateway >/dev/null
   for host in a b c; do install_etcd "$host"; done
   eventually client restart wait
-  client user add "root:$PASSWORD"
-  client auth enable
+  # With authentication, the check refuses a live swap of Debian's old patch release of 3.4.
+  if [[ $ETCD != 3.4 ]]; then
+    client user add "root:$PASSWORD"
+    client auth enable
+  fi
   start_writer
   manual start/takeover collection | bash -e | cat
   manual start/takeover inventory >hosts.yml

@@ -125,7 +125,8 @@ play_interrupted() {
   while true; do
     setsid bash -c "$1 \"\$@\"" - "${@:2}" &>played &
     id=$!
-    tail -n +1 -s 0.02 --pid "$id" -f played | { grep -qm 1 '^changed:' && kill -KILL -- "-$id"; } || true
+    tail -n +1 -s 0.02 --pid "$id" -f played |
+      { grep -qm 1 '^changed:' && kill -KILL -- "-$id"; } || true
     if wait "$id"; then break; fi
     grep -B 1 -m 1 '^changed:' played || fail "$(<played)"
     # The next run would wait a minute for the lease of `restart begin`.

@@ -7,7 +7,11 @@ export DEPLOY
 
 client() { pintle --context prod "$@"; }
 processes() { for host; do on "$host" 'pgrep -x pintle || true'; done; }
-voters() { client status -w json | jq -r '[.members[] | select(.serves and (.is_learner | not)) | .name] | sort | join(" ")'; }
+
+voters() {
+  client status -w json |
+    jq -r '[.members[] | select(.serves and (.is_learner | not)) | .name] | sort | join(" ")'
+}
 
 # make_package VERSION PROGRAM: replaces pintle_*.deb with a package of the project's scripts.
 make_package() {

@@ -1,7 +1,7 @@
 //! `restart`: tells a script or a playbook when it may restart a member, and when that is done.
 //!
-//! `pintle_diagnose` has the rule. Two callers must not pass it at the same moment, so the one whose
-//! turn it is holds a lease with a fixed id. The lease has no keys.
+//! `pintle_diagnose` has the rule. Two callers must not pass it at the same moment, so the one
+//! whose turn it is holds a lease with a fixed id. The lease has no keys.
 
 use std::time::Duration;
 
@@ -148,8 +148,8 @@ fn effect_of_stopping(context: &Context, cluster: &Cluster, name: &str) -> Resul
     let member = match cluster.find_member(name) {
         Ok(member) => member,
         Err(_) if cluster.is_waiting_for_quorum() => return Ok(Stop::NoLeader),
-        Err(reason) if cluster.members().is_empty() => return Ok(Stop::Unsafe(reason)),
-        Err(reason) => return Err(Error::failed(reason)),
+        Err(reason) if cluster.members().is_empty() => return Ok(Stop::Unsafe(reason.0)),
+        Err(reason) => return Err(Error::failed(reason.0)),
     };
     let effect = cluster.effect_of_stopping(member);
     let is_accepted = context.flags().bool(ACCEPT_DOWNTIME.name);
@@ -181,8 +181,7 @@ async fn take_turn(client: &ClusterClient) -> Result<(), String> {
 
 async fn end(context: &mut Context) -> Result<(), Error> {
     let name = member_name(context)?;
-    let outage = |it: &Cluster| it.find_member(&name).map_or_else(Some, |own| it.outage_of(own));
-    let cluster = wait_while(context, outage).await?;
+    let cluster = wait_while(context, |it| it.outage_of_named(&name)).await?;
     // If this fails, the next restart only begins later.
     let _ = client(context, &cluster).await?.write(&LeaseRevokeRequest { id: TURN }).await;
     context.print(&Outcome { text: format!("{name} serves."), serves: true }).await

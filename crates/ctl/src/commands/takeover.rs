@@ -29,7 +29,7 @@ pub(super) const COMMAND: Command = Command {
     commands: &[
         Command {
             usage: "check [options]",
-            short: "Reports what to change before pintle replaces etcd, or before an upgrade of etcd",
+            short: "Reports what to change before pintle replaces etcd, or before etcd is upgraded",
             flags: &[
                 flag(
                     "data-dir",

@@ -20,10 +20,10 @@ use rcgen::KeyPair;
 
 use super::authority::{Authority, read_bundle};
 use super::config_file::{self, Settings};
-use super::files::{create_whole, directories, read, write};
+use super::files::{create_whole, directories, read, read_all, write};
 use super::host::Host;
 use super::register::{Holder, Kind, Register, Rotation};
-use super::{at, random_hex, shell_word};
+use super::{at, random_hex, sha256, shell_word};
 use crate::Error;
 
 /// The files of the authorities, which have the same names wherever they are trusted.
@@ -35,6 +35,9 @@ pub(super) const REVOCATION_LIST: &str = "pki/revoked.crl";
 /// A random line for each renewal, move and revocation, and for each step of a rotation. A host
 /// takes no files from a copy of the folder that lacks one of its lines.
 pub(super) const CHANGES: &str = "pki/changes";
+
+/// The start of a line there for a state of the hosts' files that the playbook has sent.
+pub(super) const STATE_PREFIX: &str = "state-";
 
 pub(super) struct Folder {
     pub(super) path: PathBuf,
@@ -284,6 +287,26 @@ impl Folder {
     /// Records a change that no earlier copy of the folder may undo.
     pub(super) fn note_change(&self) -> Result<(), Error> {
         self.merge_changes(Some(random_hex::<8>()?))
+    }
+
+    /// Records the present files of the hosts as a change, unless they are those of the last such
+    /// record. The line depends only on the folder, so an equal copy arrives at the same one.
+    pub(super) fn note_state(&self) -> Result<bool, Error> {
+        let (mut state, mut paths) = (String::new(), Vec::new());
+        for host in self.hosts()? {
+            let (dir, mut settings) = (self.host_dir(&host.name), self.settings(&host)?);
+            settings.remove("join");
+            let mut files = read_all(&dir)?;
+            files.retain(|path, _| path != CHANGES && path != CONFIG);
+            state += &serde_json::json!([settings, files]).to_string();
+            paths.push(dir.join(CHANGES));
+        }
+        let (lines, start) =
+            (merge_lines(Vec::new(), &paths)?, format!("{STATE_PREFIX}{}-", &sha256(state)[..16]));
+        let last = lines.iter().find(|line| line.starts_with(STATE_PREFIX));
+        let is_new = !last.is_some_and(|line| line.starts_with(&start));
+        self.merge_changes(is_new.then(|| format!("{start}{}", lines.len())))?;
+        Ok(is_new)
     }
 
     /// Gives each host the changes of all hosts, and perhaps a new one.

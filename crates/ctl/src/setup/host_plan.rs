@@ -1,12 +1,13 @@
-//! The changes that make a host match its directory in the folder. This reads no file and no socket.
+//! The changes that make a host match its directory in the folder. It reads no file or socket.
 //!
 //! The guarantee: a host takes nothing from an outdated or a foreign folder, loses no key of the
 //! backups, and keeps what was edited there unless the operator gives that up.
 //!
-//! `/etc/etcd/.deployed` has the files as they were last sent, and the config file with which the
-//! member was last started. So an edit on the host differs from both sides, and a restart stays due
-//! after a run that was interrupted.
+//! `/etc/etcd/.deployed` has the files as they were last sent, and checksums of those in `pki`. So
+//! an edit on the host differs from both sides. A mark there outlasts a run that is interrupted
+//! between a new config file and the restart.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -16,13 +17,15 @@ use serde::Serialize;
 
 use super::config_file::{self, Settings, differences, needs_restart};
 use super::files::{Files, text_of};
-use super::folder::{CHANGES, CONFIG, REVOCATION_LIST};
+use super::folder::{CHANGES, CONFIG, REVOCATION_LIST, STATE_PREFIX};
 use super::host::Host;
 use super::survey::Survey;
-use super::{shell_word, steps};
+use super::{sha256, shell_word, steps};
 
 const BACKUP_KEYS: &str = "pki/backup.key";
 const DEPLOYED: &str = ".deployed";
+const CHECKSUMS: &str = ".deployed/pki.sha256";
+const RESTART_DUE: &str = ".deployed/restart-due";
 
 /// Creates what the package would, since the files must be there before it starts the member.
 const PREPARE: &str = "getent group etcd >/dev/null || groupadd --system etcd
@@ -60,8 +63,8 @@ pub(super) struct HostPlan {
     pub(super) is_member: bool,
     /// Whether the member is yet to get its data.
     pub(super) is_new: bool,
-    /// Whether its config file shows that the cluster was formed.
-    pub(super) is_formed: bool,
+    /// Whether it is one of the first hosts, and could still form the cluster.
+    pub(super) is_founder: bool,
     /// Whether some changes wait for a retired host to leave.
     pub(super) is_waiting: bool,
     pub(super) has_package: bool,
@@ -100,8 +103,9 @@ pub(super) fn plan(wanted: &Wanted, survey: &Survey) -> Result<HostPlan, Finding
     let has_other_settings = differs(&present) || deployed.as_ref().is_some_and(differs);
     plan.is_new = !survey.has_data;
     plan.is_member = survey.process != 0 && survey.has_data;
-    plan.is_formed = config_file::is_formed(&present) || config_file::is_formed(&settings);
-    plan.restart = has_other_settings || survey.process == 0 || survey.is_replaced;
+    plan.is_founder = settings.contains_key("initial-cluster") && !settings.contains_key("join");
+    let is_due = survey.is_replaced || survey.files.contains_key(RESTART_DUE);
+    plan.restart = has_other_settings || is_due || survey.process == 0;
     (plan.has_package, plan.process) = (survey.has_package, survey.process);
 
     // With the certificates for its new address, a member would be cut off at once.
@@ -110,21 +114,14 @@ pub(super) fn plan(wanted: &Wanted, survey: &Survey) -> Result<HostPlan, Finding
     let files = file_script(wanted, &survey, &mut plan.changes);
     let mut before_restart = String::new();
     *(if is_moving { &mut before_restart } else { &mut at_once }) += &files;
-    let config = &wanted.files[CONFIG];
-    let record = put(&format!("{DEPLOYED}/{CONFIG}"), config);
-    if survey.files.get(CONFIG) != Some(config) {
-        let keys = Vec::from_iter(differences(&present, &settings)).join(", ");
-        let is_edit = !present.is_empty() && !keys.is_empty();
-        plan.changes.push(if is_edit { format!("{CONFIG}: {keys}") } else { CONFIG.to_owned() });
-        let script = if plan.restart { &mut before_restart } else { &mut at_once };
-        *script += &config_script(config, differs(&present));
-    }
+    let config =
+        config_script(wanted, &survey, differences(&present, &settings), &mut plan.changes);
     if plan.restart {
         plan.changes.push(if survey.process == 0 { "start" } else { "restart" }.to_owned());
-        plan.after_restart = whole(record);
-    } else if survey.files.get(&format!("{DEPLOYED}/{CONFIG}")) != Some(config) {
-        plan.changes.push(DEPLOYED.to_owned());
-        at_once += &record;
+        before_restart += &format!("mkdir -p {DEPLOYED}; touch {RESTART_DUE}\n{config}");
+        plan.after_restart = whole(format!("rm -f {RESTART_DUE}\n"));
+    } else {
+        at_once += &config;
     }
     Ok(HostPlan { at_once: whole(at_once), before_restart: whole(before_restart), ..plan })
 }
@@ -171,6 +168,10 @@ fn check_identity(
     present: Option<&Settings>,
     survey: &Survey,
 ) -> Result<(), Finding> {
+    if survey.has_other_store {
+        let text = "the service pintle serves keys or a cluster with other settings here";
+        return Err(Finding::error(text, "if that is no longer needed, stop the service"));
+    }
     let Some(present) = present.filter(|it| !it.is_empty()) else { return Ok(()) };
     if let Some(name) = present.get("name").filter(|it| Some(*it) != wanted.get("name")) {
         let remedy =
@@ -215,10 +216,40 @@ fn check_edits(
         let sent = survey.files.get(&format!("{DEPLOYED}/{path}"));
         survey.files.get(*path).is_some_and(|own| own != *content && Some(own) != sent)
     };
+    edits.extend(edited_key_files(wanted, &survey.files));
     edits.extend(further_files(&wanted.files).filter(is_edited_file).map(|it| it.0.as_str()));
     let text =
         format!("these differ from the folder in /etc/etcd on the host: {}", edits.join(", "));
     if edits.is_empty() { Ok(()) } else { Err(Finding::error(text, remedy)) }
+}
+
+/// Returns the paths in `pki`, except that of the keys which are merged.
+fn key_files(files: &Files) -> impl Iterator<Item = &String> {
+    files.keys().filter(|path| path.starts_with("pki/") && *path != BACKUP_KEYS)
+}
+
+fn is_as_sent(present: &Files, path: &str) -> bool {
+    let line = present.get(path).map(|content| format!("{}  {path}", sha256(content)));
+    line.is_some_and(|line| lines(present, CHECKSUMS).contains(&line))
+}
+
+/// Returns the files in `pki` that have not come from the folder.
+fn edited_key_files<'a>(wanted: &'a Wanted, present: &Files) -> Vec<&'a str> {
+    // The printed steps leave no checksums, but each comes with a new line in the list of changes.
+    let own_changes = lines(present, CHANGES);
+    let is_news = |line: &String| !line.starts_with(STATE_PREFIX) && !own_changes.contains(line);
+    let has_no_record = !is_as_sent(present, CHANGES);
+    let is_behind = has_no_record && lines(&wanted.files, CHANGES).iter().any(is_news);
+    let is_edited = |path: &&String| {
+        let differs = present.get(*path).is_some_and(|own| *own != wanted.files[*path]);
+        differs && *path != CHANGES && !is_as_sent(present, path)
+    };
+    let is_explained = is_behind || wanted.predecessor.is_some();
+    key_files(&wanted.files)
+        .filter(is_edited)
+        .filter(|_| !is_explained)
+        .map(String::as_str)
+        .collect()
 }
 
 /// Returns the files that the operator has added, such as one with quotas.
@@ -253,24 +284,42 @@ fn file_script(wanted: &Wanted, survey: &Survey, changes: &mut Vec<String>) -> S
         let paths = [path.clone(), format!("{DEPLOYED}/{path}")];
         for path in paths.into_iter().filter(|path| survey.files.get(path) != Some(content)) {
             script += &put(&path, content);
-            changes.push(path);
+            changes.extend(Some(path).filter(|path| !path.starts_with(DEPLOYED)));
         }
+    }
+    let is_recorded = |path: &String| is_as_sent(&survey.files, path);
+    if !keys.is_empty() || !key_files(&wanted.files).all(is_recorded) {
+        script += &format!(
+            "mkdir -p {DEPLOYED}; find -L pki -type f -exec sha256sum {{}} + >{CHECKSUMS}\n"
+        );
     }
     script
 }
 
-/// Returns the commands that check and replace the config file. `keeps_old` records the present
-/// one as that of the running member.
-fn config_script(config: &[u8], keeps_old: bool) -> String {
-    let (new, deployed) = (format!(".new/{CONFIG}"), format!("{DEPLOYED}/{CONFIG}"));
-    let record = format!("mkdir -p {DEPLOYED}; touch {CONFIG}; cp {CONFIG} {deployed}\n");
-    format!(
-        "{}! command -v pintle >/dev/null ||\n    \
-         runuser -u etcd -- pintle --check-config --config-file=/etc/etcd/{new} >/dev/null\n\
-         {}mv -f {new} {CONFIG}\n",
-        stage(CONFIG, config),
-        if keeps_old { record.as_str() } else { "" }
-    )
+/// Returns the commands that check, replace and record the config file.
+fn config_script(
+    wanted: &Wanted,
+    survey: &Survey,
+    keys: BTreeSet<&str>,
+    changes: &mut Vec<String>,
+) -> String {
+    let (config, record) = (&wanted.files[CONFIG], format!("{DEPLOYED}/{CONFIG}"));
+    let mut script = String::new();
+    if survey.files.get(CONFIG) != Some(config) {
+        let is_edit = survey.files.contains_key(CONFIG) && !keys.is_empty();
+        let keys = Vec::from_iter(keys).join(", ");
+        changes.push(if is_edit { format!("{CONFIG}: {keys}") } else { CONFIG.to_owned() });
+        script += &stage(CONFIG, config);
+        script += &format!(
+            "! command -v pintle >/dev/null || runuser -u etcd -- \\\n    \
+             pintle --check-config --config-file=/etc/etcd/.new/{CONFIG} >/dev/null\n\
+             mv -f .new/{CONFIG} {CONFIG}\n"
+        );
+    }
+    if survey.files.get(&record) != Some(config) {
+        script += &put(&record, config);
+    }
+    script
 }
 
 fn print(content: &[u8]) -> String {

@@ -18,6 +18,8 @@ pub(super) struct Survey {
     pub(super) is_replaced: bool,
     pub(super) has_data: bool,
     pub(super) has_package: bool,
+    /// Whether the service runs without a config file, and is not just as its package started it.
+    pub(super) has_other_store: bool,
 }
 
 /// Returns the script. It changes nothing, and its output has the keys of the host.
@@ -27,12 +29,17 @@ pub(super) fn script(data_dir: &str) -> String {
 if test -d /etc/etcd; then
     cd /etc/etcd
     find -L . -type f -size -4096k ! -path './.new/*' -exec sh -ec \
-        'for file; do content=$(base64 -w0 "$file"); echo "file $content ${{file#./}}"; done' sh {{}} +
+        'for file; do text=$(base64 -w0 "$file"); echo "file $text ${{file#./}}"; done' sh {{}} +
 fi
 process=$(systemctl show pintle --property=MainPID | sed -n s/^MainPID=//p)
 echo "process ${{process:?}} $(readlink /proc/$process/exe)"
 if test -d {}/member; then echo data; fi
 if test -x /usr/bin/pintle -o -x /usr/local/bin/pintle; then echo package; fi
+ask() {{ env -i PATH="$PATH" pintle --endpoints=127.0.0.1:2379 "$@" </dev/null; }}
+if test "$process" != 0 -a ! -e /etc/etcd/etcd.conf.yml; then
+    keys=$(ask get '' --prefix --limit=1 --keys-only) && test -z "$keys" &&
+        test "$(ask member list | wc -l)" = 1 || echo store
+fi
 echo end
 "#,
         shell_word(Path::new(data_dir))
@@ -55,6 +62,7 @@ impl Survey {
                 }
                 ["data"] => survey.has_data = true,
                 ["package"] => survey.has_package = true,
+                ["store"] => survey.has_other_store = true,
                 ["end"] => return Ok(survey),
                 _ => break,
             }

@@ -40,6 +40,12 @@ refuses 'election-timeout' "$DEPLOY"
 sed -i '$d' prod/hosts/a/etcd.conf.yml
 prints "$before" processes a b c
 
+step "a setting with which a member does not start is taken back"
+sed -i 's,//10.0.0.1:2381,//10.0.0.9:2381,' prod/hosts/a/etcd.conf.yml
+refuses 'failed=1' "$DEPLOY" -e pintle_wait=5s
+sed -i 's,//10.0.0.9:2381,//10.0.0.1:2381,' prod/hosts/a/etcd.conf.yml
+play "$DEPLOY"
+
 step "an upgrade from a URL is killed after each change"
 make_package 2 pintle
 python3 -m http.server --bind 10.0.0.254 8000 &>/dev/null &
@@ -48,7 +54,7 @@ refuses 'needs pintle_package_checksum' "$DEPLOY" "${url[@]}"
 url+=(-e "pintle_package_checksum=sha256:$(sha256sum <pintle_2.deb | cut -c -64)")
 play_interrupted "$DEPLOY" "${url[@]}"
 for host in a b c; do
-  on "$host" 'cmp /proc/$(pgrep -x pintle)/exe -' <pintle
+  on "$host" "cmp /proc/$(processes "$host")/exe -" <pintle
 done
 prints 'a b c' voters
 pintle cert revoke prod revoked/app

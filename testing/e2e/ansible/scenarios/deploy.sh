@@ -29,8 +29,10 @@ prints "$before" processes a b c
 
 step "a setting restarts only the member that gets it"
 before=$(processes a c) own=$(processes b)
+cp -r prod outdated
 echo 'max-wals: 6' >>prod/hosts/b/etcd.conf.yml
 play "$DEPLOY"
 prints "$before" processes a c
 [[ $(processes b) != "$own" ]] || fail "b has not restarted"
+refuses 'is outdated' "$DEPLOY" -e pintle_folder=outdated
 check_writes

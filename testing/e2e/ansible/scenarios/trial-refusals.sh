@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Each reason for which `try` and `return` stop no member, and the repairs that they may always make.
+# Each reason for which `try` and `return` stop no member, and the repairs that they make.
 # shellcheck source=testing/e2e/ansible/etcd.sh
 source "$REPOSITORY/testing/e2e/ansible/etcd.sh"
 start_etcd
@@ -16,7 +16,8 @@ on b 'cp /etc/systemd/system/etcd{,-events}.service && systemctl daemon-reload &
   /etc/systemd/system/etcd-events.service && systemctl daemon-reload &&
   systemctl start --no-block etcd-events'
 refuses 'also the program of etcd-events.service' "$TRY_ALL"
-on b 'systemctl stop etcd-events; rm /etc/systemd/system/etcd-events.service; systemctl daemon-reload'
+on b 'systemctl stop etcd-events; rm /etc/systemd/system/etcd-events.service
+  systemctl daemon-reload'
 
 step "a host cannot be reached"
 ip link set to-c down

@@ -213,9 +213,7 @@ impl Host {
     }
 
     fn outage(&self) -> Option<String> {
-        self.cluster
-            .find_member(&self.record.name)
-            .map_or_else(Some, |it| self.cluster.outage_of(it))
+        self.cluster.outage_of_named(&self.record.name)
     }
 
     fn reason_to_wait(&self, goal: Goal) -> Option<String> {

@@ -1,19 +1,24 @@
 //! `cert hosts`: the hosts that the playbook `deploy` visits, in the order of their restarts.
 
+use pintle_cli::{FlagKind, flag};
 use pintle_diagnose::Cluster;
+use pintle_proto::etcdserverpb::Member;
 use serde_json::json;
 
 use super::{WRITE_OUT, open, print};
 use crate::commands::Command;
 use crate::setup::host::Host;
 use crate::setup::retired::Retired;
-use crate::setup::{cluster, host_plan, own_contexts, survey};
+use crate::setup::{cluster, host_plan, own_contexts, steps, survey};
 use crate::{Context, Error};
 
 pub(super) const COMMAND: Command = Command {
     usage: "hosts <dir>",
     short: "Lists the hosts, and the retired ones that are still members, for the playbook deploy",
-    flags: &[WRITE_OUT],
+    flags: &[
+        flag("note-changes", FlagKind::Bool, "", "let the hosts refuse a copy with other files"),
+        WRITE_OUT,
+    ],
     run: Some(|context| Box::pin(run(context))),
     is_newer: true,
     ..Command::EMPTY
@@ -45,12 +50,24 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         let (id, survey) = (format!("{:x}", member.id), survey::script("/"));
         retired.push(json!({ "name": name, "address": address, "id": id, "survey": survey }));
     }
+    let is_retired = |it: &&Member| all_retired.iter().any(|one| one.is(it, &folder, &hosts));
+    let voters = state.members().iter().filter(|member| !member.is_learner);
+    if !retired.is_empty() && voters.filter(|it| !is_retired(it)).count() < 2 {
+        return Err(Error::failed(
+            "the cluster would stop with its retired hosts, since fewer than two voters would be \
+             left. While they still run, take them out with `pintle member remove NAME`",
+        ));
+    }
+    let has_changed = context.flags().bool("note-changes") && folder.note_state()?;
+    let changes = Vec::from_iter(has_changed.then(|| steps::update_copy(&folder)));
     let variables = serde_json::Map::from_iter(variables);
-    print(context, &lines, &json!({ "hosts": listed, "retired": retired, "variables": variables }))
+    let json =
+        json!({ "hosts": listed, "retired": retired, "variables": variables, "changes": changes });
+    print(context, &lines, &json)
 }
 
 fn serves(state: &Cluster, host: &Host) -> bool {
-    state.find_member(&host.name).is_ok_and(|member| state.outage_of(member).is_none())
+    state.outage_of_named(&host.name).is_none()
 }
 
 fn leads(state: &Cluster, host: &Host) -> bool {

@@ -9,12 +9,12 @@ use pintle_proto::etcdserverpb::{
 };
 use serde_json::{Value, json};
 
+use super::rotate::NEXT;
 use super::{WRITE_OUT, open, print};
 use crate::commands::Command;
 use crate::commands::restart::{Patience, WAIT};
 use crate::setup::cluster;
 use crate::setup::folder::{Folder, host_user};
-use crate::setup::host::Host;
 use crate::setup::retired::Retired;
 use crate::{Context, Error};
 
@@ -54,6 +54,17 @@ async fn run(context: &mut Context) -> Result<(), Error> {
             None => break,
         }
     }
+    let is_rotating = folder.register.rotation.is_some() || folder.path.join(NEXT).exists();
+    if !folder.register.is_complete
+        && !is_rotating
+        && !folder.register.revoked_serials()?.is_empty()
+    {
+        return Err(Error::failed(format!(
+            "the revoked keys still work, because this folder can withdraw them only by a \
+             rotation: run `pintle cert rotate {}`",
+            folder.word()
+        )));
+    }
     if folder.write_join(true)? {
         changes.push(format!("wrote join into {}; update your copy of it", folder.word()));
     }
@@ -66,10 +77,10 @@ fn find_outage(folder: &Folder, state: &Cluster) -> Result<Option<String>, Error
     for host in folder.hosts()? {
         let stays_learner =
             folder.settings(&host)?.get("auto-promote") == Some(&Value::Bool(false));
-        let outage = state.find_member(&host.name).map_or_else(Some, |member| {
-            let has_no_vote = member.is_learner && !stays_learner;
-            state.outage_of(member).or(has_no_vote.then(|| format!("{} has no vote", host.name)))
-        });
+        let has_no_vote =
+            !stays_learner && state.find_member(&host.name).is_ok_and(|it| it.is_learner);
+        let outage = state.outage_of_named(&host.name);
+        let outage = outage.or(has_no_vote.then(|| format!("{} has no vote", host.name)));
         if let Some(outage) = outage {
             return Ok(Some(format!(
                 "{outage}\n`journalctl -u pintle` on the host has the reason."
@@ -118,7 +129,7 @@ async fn settle_addresses(
 ) -> Result<(), Error> {
     for host in folder.hosts()? {
         let Ok(member) = state.find_member(&host.name) else { continue };
-        let url = Host::peer_url(&host);
+        let url = host.peer_url();
         let is_wanted =
             folder.settings(&host)?.get("initial-advertise-peer-urls") == Some(&json!(url));
         let has_moved = member.client_urls.contains(&host.client_url());

@@ -19,6 +19,8 @@ fn deployed() -> (Wanted, Survey) {
     }
     let wanted = Wanted { files: files.clone(), ..Wanted::default() };
     set(&mut files, RECORD, SETTINGS);
+    let sums = [CHANGES, REVOCATION_LIST].map(|it| format!("{}  {it}\n", sha256(&files[it])));
+    set(&mut files, CHECKSUMS, &sums.concat());
     (wanted, Survey { files, process: 7, has_data: true, ..Survey::default() })
 }
 
@@ -33,8 +35,8 @@ fn after(edit: impl FnOnce(&mut Wanted, &mut Survey)) -> String {
 fn a_member_restarts_only_for_a_setting_that_it_reads_or_for_a_new_program() {
     let append = |line| after(|it, _| set(&mut it.files, CONFIG, &format!("{SETTINGS}{line}")));
     assert_eq!(append(""), "");
-    assert_eq!(append("# a comment"), "etcd.conf.yml; .deployed");
-    assert_eq!(append("join: https://b:2380"), "etcd.conf.yml: join; .deployed");
+    assert_eq!(append("# a comment"), "etcd.conf.yml");
+    assert_eq!(append("join: https://b:2380"), "etcd.conf.yml: join");
     assert_eq!(append("max-wals: 2"), "etcd.conf.yml: max-wals; restart");
     assert_eq!(after(|it, _| set(&mut it.files, BACKUP_KEYS, "k3\nk2\nk1")), "pki/backup.key");
     assert_eq!(after(|_, host| host.is_replaced = true), "restart");
@@ -43,7 +45,30 @@ fn a_member_restarts_only_for_a_setting_that_it_reads_or_for_a_new_program() {
 
 #[test]
 fn a_restart_stays_due_after_the_file_has_arrived() {
-    assert_eq!(after(|_, host| set(&mut host.files, RECORD, "name: a")), "restart");
+    assert_eq!(after(|_, host| set(&mut host.files, RESTART_DUE, "")), "restart");
+}
+
+#[test]
+fn a_setting_with_which_the_member_does_not_start_can_be_taken_back() {
+    let changes = after(|_, host| {
+        for path in [CONFIG, RECORD] {
+            set(&mut host.files, path, &format!("{SETTINGS}cors: x"));
+        }
+        host.process = 0;
+    });
+    assert_eq!(changes, "etcd.conf.yml: cors; start");
+}
+
+#[test]
+fn a_newer_list_on_the_host_is_kept_unless_the_printed_steps_explain_it() {
+    let refusal = after(|_, host| set(&mut host.files, REVOCATION_LIST, "2"));
+    assert!(refusal.ends_with("on the host: pki/revoked.crl"), "{refusal}");
+    let changes = after(|wanted, host| {
+        set(&mut host.files, REVOCATION_LIST, "2");
+        set(&mut host.files, CHANGES, "c2\nc1\n");
+        set(&mut wanted.files, CHANGES, "c3\nc2\nc1\n");
+    });
+    assert_eq!(changes, "pki/changes; pki/revoked.crl");
 }
 
 #[test]

@@ -4,7 +4,8 @@
 - name: Ask pintle {{ pintle_arguments[:2] | reject('match', '-') | join(' ') }}
   ansible.builtin.command:
     argv: >-
-      {{ pintle_without_variables + [pintle_tool] + pintle_arguments + ['--write-out=json']
+      {{ pintle_without_variables + ['-uETCDCTL_ENDPOINTS', '-uETCDCTL_CACERT', '-uETCDCTL_CERT', '-uETCDCTL_KEY']
+         + [pintle_tool] + pintle_arguments + ['--write-out=json']
          + pintle_login | reject('match', '--[a-z]+=$') | list }}
     stdin: "{{ pintle_password }}"
     expand_argument_vars: false

@@ -3,7 +3,7 @@
 # With pintle_input, both the input and the answer have the keys of a host.
 - name: Ask pintle {{ pintle_arguments[:2] | join(' ') }}
   ansible.builtin.command:
-    argv: "{{ [pintle_command] + pintle_arguments + ['--write-out=json'] }}"
+    argv: "{{ pintle_without_variables + [pintle_command] + pintle_arguments + ['--write-out=json'] }}"
     stdin: "{{ pintle_input | default('') }}"
     expand_argument_vars: false
   environment: "{{ hostvars.localhost.pintle_cluster.variables | default({}) }}"

@@ -10,7 +10,13 @@
 - name: Ask for the hosts
   ansible.builtin.import_tasks: ask_folder.yml
   vars:
-    pintle_arguments: [cert, hosts, "{{ pintle_folder_path }}"]
+    pintle_arguments: [cert, hosts, "{{ pintle_folder_path }}", "--note-changes={{ not ansible_check_mode }}"]
+    pintle_changes_cluster: true
+
+- name: Show what has changed in the folder
+  ansible.builtin.debug:
+    msg: "{{ pintle_answer.changes }}"
+  when: pintle_answer.changes != []
 
 - name: Note the hosts
   ansible.builtin.set_fact:
@@ -29,9 +35,9 @@
 
 - name: Add the retired hosts that are still members
   ansible.builtin.add_host:
-    name: retired-{{ item.name }}
+    name: "{{ 'retired-' ~ item.name if item.name in groups.pintle_deployed else item.name }}"
     groups: pintle_retired
-    ansible_host: "{{ item.address }}"
+    ansible_host: "{{ omit if item.name in groups.all | difference(groups.pintle_deployed) else item.address }}"
     pintle_host: "{{ item }}"
   loop: "{{ pintle_cluster.retired }}"
   loop_control:

@@ -19,4 +19,4 @@
 
 - name: Note whether the package is due
   ansible.builtin.set_fact:
-    pintle_package_is_due: "{{ pintle_only_looks and (pintle_deb is changed or pintle_rpm is changed) }}"
+    pintle_package_is_due: "{{ pintle_deb is changed or pintle_rpm is changed }}"

@@ -23,12 +23,18 @@
 - name: Restart the member, unless the package has done that
   ansible.builtin.systemd_service:
     name: pintle
-    state: "{{ 'restarted' if pintle_plan.process != 0 and pintle_unit.status.MainPID | int == pintle_plan.process else 'started' }}"
+    state: "{{ 'started' if pintle_plan.process == 0 or pintle_has_restarted else 'restarted' }}"
     no_block: "{{ not pintle_serves }}"
+  vars:
+    pintle_has_restarted: "{{ pintle_package_is_due | default(false) and pintle_unit.status.MainPID | int != pintle_plan.process }}"
 
-- name: Record its settings
+- name: Note that the package is installed
+  ansible.builtin.set_fact:
+    pintle_package_is_due: false
+
+- name: Record the restart
   ansible.builtin.include_tasks: run_script.yml
   vars:
-    pintle_purpose: records the settings in use
+    pintle_purpose: records the restart
     pintle_script: "{{ pintle_plan.after_restart }}"
   when: pintle_plan.after_restart is not none

@@ -3,7 +3,7 @@
 - name: Wait until the member may stop
   ansible.builtin.import_tasks: ask_folder.yml
   vars:
-    pintle_arguments: "{{ ['restart', 'begin', pintle_host.id] + pintle_restart_flags }}"
+    pintle_arguments: [restart, begin, "{{ pintle_host.id }}", "--wait={{ pintle_wait }}"]
 
 - name: Look at the machine, which may be gone
   ansible.builtin.command:
@@ -14,6 +14,11 @@
   changed_when: false
   failed_when: false
   ignore_unreachable: true
+
+- name: Say that the machine was not reached
+  ansible.builtin.debug:
+    msg: The service on {{ pintle_host.address }} was not stopped. If that machine still exists, run `systemctl disable --now pintle` there.
+  when: pintle_survey.rc | default(1) != 0
 
 - name: Stop the member, unless a successor has the address
   when: pintle_survey.rc | default(1) == 0

@@ -2,11 +2,11 @@
 - name: Let the cluster match the folder, and wait for all members
   ansible.builtin.import_tasks: ask_folder.yml
   vars:
-    pintle_arguments: [cert, settle, "{{ pintle_folder_path }}", "--wait={{ pintle_wait }}", "--enable-auth={{ not pintle_is_formed }}"]
+    pintle_arguments: [cert, settle, "{{ pintle_folder_path }}", "--wait={{ pintle_wait }}", "--enable-auth={{ pintle_is_new }}"]
     pintle_changes_cluster: true
-    pintle_is_formed: >-
+    pintle_is_new: >-
       {{ groups.pintle_deployed | map('extract', hostvars) | selectattr('pintle_plan', 'defined')
-         | map(attribute='pintle_plan.is_formed') is any }}
+         | map(attribute='pintle_plan.is_founder') is any }}
 
 - name: Show the changes
   ansible.builtin.debug:

@@ -7,8 +7,7 @@ pintle_folder_path: "{{ pintle_folder | expanduser | realpath }}"
 pintle_package_path: /var/cache/pintle/pintle.{{ 'rpm' if pintle_package | urlsplit('path') is search('[.]rpm$') else 'deb' }}
 
 # pintle refuses a variable beside its flag, and the host's own variables may select another cluster.
-pintle_without_variables: [env, -uETCDCTL_ENDPOINTS, -uETCDCTL_CACERT, -uETCDCTL_CERT, -uETCDCTL_KEY, -uETCDCTL_USER,
-                           -uETCDCTL_PASSWORD, -uETCDCTL_WRITE_OUT, -uETCDCTL_COMMAND_TIMEOUT, -uETCDCTL_CONTEXT]
+pintle_without_variables: [env, -uETCDCTL_USER, -uETCDCTL_PASSWORD, -uETCDCTL_WRITE_OUT, -uETCDCTL_COMMAND_TIMEOUT, -uETCDCTL_CONTEXT]
 pintle_login:
   - --cacert={{ pintle_cacert }}
   - --cert={{ pintle_cert }}

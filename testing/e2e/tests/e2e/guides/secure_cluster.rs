@@ -8,12 +8,13 @@ use crate::clients::find_client;
 pub(super) const QUICK_CHANGES: &str = "strict-reconfig-check: false";
 
 /// The steps that `init` prints, for those without Ansible.
-const START: &str = r#"START='mkdir -p /etc/etcd && tar -C /etc/etcd -xk && chown -R etcd: /etc/etcd &&
+const START: &str = "\
+START='mkdir -p /etc/etcd && tar -C /etc/etcd -xk && chown -R etcd: /etc/etcd &&
     systemctl enable pintle && systemctl restart --no-block pintle'
-tar -C prod/hosts/a -c etcd.conf.yml pki | ssh root@10.0.0.1 "$START"
-tar -C prod/hosts/b -c etcd.conf.yml pki | ssh root@10.0.0.2 "$START"
-tar -C prod/hosts/c -c etcd.conf.yml pki | ssh root@10.0.0.3 "$START"
-"#;
+tar -C prod/hosts/a -c etcd.conf.yml pki | ssh root@10.0.0.1 \"$START\"
+tar -C prod/hosts/b -c etcd.conf.yml pki | ssh root@10.0.0.2 \"$START\"
+tar -C prod/hosts/c -c etcd.conf.yml pki | ssh root@10.0.0.3 \"$START\"
+";
 const AUTH: &str = "pintle context use prod
 pintle user add root --no-password --command-timeout 60s
 pintle auth enable --command-timeout 60s

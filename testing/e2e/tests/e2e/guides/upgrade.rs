@@ -17,7 +17,9 @@ const FIRST_DAY: &str = "pintle context set prod --command-timeout 20s; take_ste
 const MOUNT: &str = "mkdir mnt; for host in 2 3 4; do ln -s $ROOT/mnt ../10.0.0.$host/mnt; done";
 
 /// The older build may lack `pintle restart`.
-const RESTART: &str = "for host in 10.0.0.1 10.0.0.2 10.0.0.3; do ssh root@$host systemctl restart pintle; whole 3; done";
+const RESTART: &str = "for host in 10.0.0.1 10.0.0.2 10.0.0.3; do
+        ssh root@$host systemctl restart pintle; whole 3
+    done";
 
 /// Checks that the first three hosts run the program that the script knows as `pintle`.
 const SAME_PROGRAM: &str = r#"for host in 10.0.0.1 10.0.0.2 10.0.0.3; do
