@@ -213,8 +213,9 @@ impl HistoryReader {
                         self.adapt_limit(hub, &chunk, &parts);
                         self.deliver_history(hub, parts);
                     }
-                    // The next step reads a smaller chunk.
+                    // The next step reads a smaller chunk for the same watcher.
                     Ok(None) => {
+                        self.oldest_first = !self.oldest_first;
                         self.limit = (self.limit / 8).max(1);
                         self.cache.clear();
                     }
