@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use pintle_api::{Code, Status};
 use pintle_client::{Channel, EndpointHandle, Error, Metadata};
 use pintle_proto::etcdserverpb::RangeRequest;
@@ -88,7 +89,7 @@ async fn monitor(member: EndpointHandle, at: usize, all: watch::Sender<Vec<Healt
         // A watch that moves may find its revision compacted, so that needs a better place: another
         // member, or a new connection, which a balancer can lead to another member.
         if behind_since.take_if(|since| since.elapsed() >= RECOVERY_TIME).is_some() {
-            member.disconnect();
+            member.disconnect_all();
         } else if is_lost && !is_behind && Instant::now() >= next_new_connection {
             leave_if_worse(&member, &member.with_own_connection()).await;
             next_new_connection = Instant::now() + RECOVERY_TIME;
@@ -112,9 +113,8 @@ async fn follow(member: &EndpointHandle, on_serving: impl FnOnce()) -> Result<!,
             probe(member)
                 .await
                 .or_else(|it| if it.is_for_lack_of_leader() { Ok(()) } else { Err(it) })?;
-            for other in member.other_connections() {
-                leave_if_worse(&other, member).await;
-            }
+            let others = member.other_connections();
+            join_all(others.iter().map(|other| leave_if_worse(other, member))).await;
         }
     };
     tokio::select! {

@@ -53,16 +53,23 @@ impl EndpointHandle {
         self.inner.state_changed.notify_waiters();
     }
 
-    /// Closes the connections, so that their calls fail.
-    pub fn disconnect(&self) {
+    /// Closes the connections of all runtimes, so that their calls fail.
+    pub fn disconnect_all(&self) {
         let others = Vec::from_iter(self.subchannel.of_other_runtimes().values().cloned());
-        for subchannel in others.iter().chain([&self.subchannel]) {
-            subchannel.earlier().clear();
-            let mut state = subchannel.state();
-            if matches!(*state, SubchannelState::Ready(_)) {
-                *state = SubchannelState::Idle { failures: 0 };
-            }
-        }
+        others.iter().chain([&self.subchannel]).for_each(|subchannel| close(subchannel));
+    }
+
+    /// Closes only the connections of this handle.
+    pub fn disconnect(&self) {
+        close(&self.subchannel);
+    }
+}
+
+fn close(subchannel: &Subchannel) {
+    subchannel.earlier().clear();
+    let mut state = subchannel.state();
+    if matches!(*state, SubchannelState::Ready(_)) {
+        *state = SubchannelState::Idle { failures: 0 };
     }
 }
 
