@@ -86,11 +86,12 @@ impl Cluster {
             return outage.or_else(|| Some(closed_port()?.text)).map_or(Stop::Safe, Stop::Unsafe);
         };
         let serving = others().filter(|it| self.outage_of(it).is_none()).count();
-        let is_seen = self.status_of(member).is_some();
+        let is_known =
+            self.status_of(member).is_some() || peer_ports::is_disconnected(self, member);
         let has_no_data = matches!(self.absence_of(member), Some(Absence::WaitsWithoutData(_)));
         let is_refusing = matches!(self.absence_of(member), Some(Absence::RefusesLogin { .. }));
         let all_others_serve = serving == others().count();
-        if has_no_data || (serving > self.voters().count() / 2 && (all_others_serve || is_seen)) {
+        if has_no_data || (serving > self.voters().count() / 2 && (all_others_serve || is_known)) {
             Stop::NotServing
         } else if self.has_no_leader(member)
             || (serving == 0 && !is_refusing && others().any(|it| self.has_no_leader(it)))

@@ -118,17 +118,33 @@ list_files() {
     -o ! -type d -printf '%p %T@ %m %U\n' -o ! -name tmp -print | sort
 }
 
+# Reads the output of a playbook up to its first change. A look at a package only announces one.
+read_until_change() {
+  local line task=''
+  while IFS= read -r line; do
+    [[ $line != TASK* ]] || task=$line
+    if [[ $line == changed:* && $task != *'Look at'* ]]; then
+      echo "killed after $task $line"
+      return 0
+    fi
+  done
+  return 1
+}
+
 # play_interrupted COMMAND [ARGUMENT...]: kills the playbook after each task that has changed
 # something, and starts it again until it ends by itself.
 play_interrupted() {
   local id
   while true; do
+    : >played
     setsid bash -c "$1 \"\$@\"" - "${@:2}" &>played &
     id=$!
-    tail -n +1 -s 0.02 --pid "$id" -f played |
-      { grep -qm 1 '^changed:' && kill -KILL -- "-$id"; } || true
-    if wait "$id"; then break; fi
-    grep -B 1 -m 1 '^changed:' played || fail "$(<played)"
+    if ! read_until_change < <(tail -n +1 -s 0.02 --pid "$id" -f played); then
+      wait "$id" || fail "$(<played)"
+      return
+    fi
+    kill -KILL -- "-$id" || true
+    wait "$id" || true
     # The next run would wait a minute for the lease of `restart begin`.
     client lease revoke 72657374617274 &>/dev/null || true
   done

@@ -36,8 +36,8 @@ pub(super) const REVOCATION_LIST: &str = "pki/revoked.crl";
 /// takes no files from a copy of the folder that lacks one of its lines.
 pub(super) const CHANGES: &str = "pki/changes";
 
-/// The start of a line there for a state of the hosts' files that the playbook has sent.
-pub(super) const STATE_PREFIX: &str = "state-";
+/// A line for each state of the hosts' files that the playbook has sent, the newest first.
+pub(super) const STATES: &str = "pki/states";
 
 pub(super) struct Folder {
     pub(super) path: PathBuf,
@@ -289,33 +289,38 @@ impl Folder {
         self.merge_changes(Some(random_hex::<8>()?))
     }
 
-    /// Records the present files of the hosts as a change, unless they are those of the last such
-    /// record. The line depends only on the folder, so an equal copy arrives at the same one.
+    /// Records the present state of the hosts' files, unless it is that of the last record. The
+    /// line depends only on the folder, so an equal copy arrives at the same one.
     pub(super) fn note_state(&self) -> Result<bool, Error> {
-        let (mut state, mut paths) = (String::new(), Vec::new());
+        let mut state = String::new();
         for host in self.hosts()? {
-            let (dir, mut settings) = (self.host_dir(&host.name), self.settings(&host)?);
+            let mut settings = self.settings(&host)?;
             settings.remove("join");
-            let mut files = read_all(&dir)?;
-            files.retain(|path, _| path != CHANGES && path != CONFIG);
+            let mut files = read_all(&self.host_dir(&host.name))?;
+            files.retain(|path, _| ![CHANGES, CONFIG, STATES].contains(&path.as_str()));
             state += &serde_json::json!([settings, files]).to_string();
-            paths.push(dir.join(CHANGES));
         }
-        let (lines, start) =
-            (merge_lines(Vec::new(), &paths)?, format!("{STATE_PREFIX}{}-", &sha256(state)[..16]));
-        let last = lines.iter().find(|line| line.starts_with(STATE_PREFIX));
-        let is_new = !last.is_some_and(|line| line.starts_with(&start));
-        self.merge_changes(is_new.then(|| format!("{start}{}", lines.len())))?;
+        let (lines, hash) = (self.merge_lists(STATES, None)?, sha256(state));
+        let is_new = !lines.first().is_some_and(|line| line.starts_with(&hash));
+        self.merge_lists(STATES, is_new.then(|| format!("{hash} {}", lines.len())))?;
         Ok(is_new)
     }
 
     /// Gives each host the changes of all hosts, and perhaps a new one.
     pub(super) fn merge_changes(&self, new: Option<String>) -> Result<(), Error> {
+        self.merge_lists(CHANGES, new).map(drop)
+    }
+
+    /// Gives a file of each host a new first line, and the lines that any of them has.
+    fn merge_lists(&self, file: &str, new: Option<String>) -> Result<Vec<String>, Error> {
         let paths =
-            Vec::from_iter(self.hosts()?.iter().map(|it| self.host_dir(&it.name).join(CHANGES)));
+            Vec::from_iter(self.hosts()?.iter().map(|it| self.host_dir(&it.name).join(file)));
         let lines = merge_lines(Vec::from_iter(new), &paths)?;
-        let text: String = lines.into_iter().map(|line| line + "\n").collect();
-        paths.iter().try_for_each(|path| write(path, &text))
+        let text = String::from_iter(lines.iter().map(|line| format!("{line}\n")));
+        for path in paths.iter().filter(|path| read(path).ok().as_ref() != Some(&text)) {
+            write(path, &text)?;
+        }
+        Ok(lines)
     }
 
     fn revocation_list(&self) -> Result<Vec<u8>, Error> {

@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::config_file::{self, Settings, differences, needs_restart};
 use super::files::{Files, text_of};
-use super::folder::{CHANGES, CONFIG, REVOCATION_LIST, STATE_PREFIX};
+use super::folder::{CHANGES, CONFIG, REVOCATION_LIST, STATES};
 use super::host::Host;
 use super::survey::Survey;
 use super::{sha256, shell_word, steps};
@@ -114,14 +114,14 @@ pub(super) fn plan(wanted: &Wanted, survey: &Survey) -> Result<HostPlan, Finding
     let files = file_script(wanted, &survey, &mut plan.changes);
     let mut before_restart = String::new();
     *(if is_moving { &mut before_restart } else { &mut at_once }) += &files;
-    let config =
-        config_script(wanted, &survey, differences(&present, &settings), &mut plan.changes);
+    let (check, config) =
+        config_scripts(wanted, &survey, differences(&present, &settings), &mut plan.changes);
     if plan.restart {
         plan.changes.push(if survey.process == 0 { "start" } else { "restart" }.to_owned());
-        before_restart += &format!("mkdir -p {DEPLOYED}; touch {RESTART_DUE}\n{config}");
+        before_restart += &format!("{check}mkdir -p {DEPLOYED}; touch {RESTART_DUE}\n{config}");
         plan.after_restart = whole(format!("rm -f {RESTART_DUE}\n"));
     } else {
-        at_once += &config;
+        at_once += &format!("{check}{config}");
     }
     Ok(HostPlan { at_once: whole(at_once), before_restart: whole(before_restart), ..plan })
 }
@@ -197,6 +197,13 @@ fn check_edits(
     deployed: Option<&Settings>,
 ) -> Result<(), Finding> {
     let remedy = "make the same edit in the folder, or give it up with pintle_overwrite_edits=true";
+    let states = lines(&wanted.files, STATES);
+    if lines(&survey.files, STATES).iter().any(|state| !states.contains(state)) {
+        return Err(Finding::error(
+            "this copy of the folder is outdated, because the host has got files from another one",
+            "use that copy, or give up its edits with pintle_overwrite_edits=true",
+        ));
+    }
     let text = text_of(&survey.files, CONFIG);
     let moved = wanted.moves.iter().fold(text.clone(), |text, (earlier, host)| {
         config_file::with_address(&text, earlier, host)
@@ -237,12 +244,12 @@ fn is_as_sent(present: &Files, path: &str) -> bool {
 fn edited_key_files<'a>(wanted: &'a Wanted, present: &Files) -> Vec<&'a str> {
     // The printed steps leave no checksums, but each comes with a new line in the list of changes.
     let own_changes = lines(present, CHANGES);
-    let is_news = |line: &String| !line.starts_with(STATE_PREFIX) && !own_changes.contains(line);
+    let is_news = |line: &String| !own_changes.contains(line);
     let has_no_record = !is_as_sent(present, CHANGES);
     let is_behind = has_no_record && lines(&wanted.files, CHANGES).iter().any(is_news);
     let is_edited = |path: &&String| {
         let differs = present.get(*path).is_some_and(|own| *own != wanted.files[*path]);
-        differs && *path != CHANGES && !is_as_sent(present, path)
+        differs && ![CHANGES, STATES].contains(&path.as_str()) && !is_as_sent(present, path)
     };
     let is_explained = is_behind || wanted.predecessor.is_some();
     key_files(&wanted.files)
@@ -296,30 +303,30 @@ fn file_script(wanted: &Wanted, survey: &Survey, changes: &mut Vec<String>) -> S
     script
 }
 
-/// Returns the commands that check, replace and record the config file.
-fn config_script(
+/// Returns the commands that check the config file, and those that replace and record it.
+fn config_scripts(
     wanted: &Wanted,
     survey: &Survey,
     keys: BTreeSet<&str>,
     changes: &mut Vec<String>,
-) -> String {
+) -> (String, String) {
     let (config, record) = (&wanted.files[CONFIG], format!("{DEPLOYED}/{CONFIG}"));
-    let mut script = String::new();
+    let (mut check, mut script) = (String::new(), String::new());
     if survey.files.get(CONFIG) != Some(config) {
         let is_edit = survey.files.contains_key(CONFIG) && !keys.is_empty();
         let keys = Vec::from_iter(keys).join(", ");
         changes.push(if is_edit { format!("{CONFIG}: {keys}") } else { CONFIG.to_owned() });
-        script += &stage(CONFIG, config);
-        script += &format!(
+        check += &stage(CONFIG, config);
+        check += &format!(
             "! command -v pintle >/dev/null || runuser -u etcd -- \\\n    \
-             pintle --check-config --config-file=/etc/etcd/.new/{CONFIG} >/dev/null\n\
-             mv -f .new/{CONFIG} {CONFIG}\n"
+             pintle --check-config --config-file=/etc/etcd/.new/{CONFIG} >/dev/null\n"
         );
+        script += &format!("mv -f .new/{CONFIG} {CONFIG}\n");
     }
     if survey.files.get(&record) != Some(config) {
         script += &put(&record, config);
     }
-    script
+    (check, script)
 }
 
 fn print(content: &[u8]) -> String {

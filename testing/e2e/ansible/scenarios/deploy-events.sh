@@ -44,6 +44,7 @@ pintle cert rotate prod | grep 'The rotation is finished'
 prints "$before" processes a b
 
 step "a host moves"
+ip -n b address flush dev eth0
 ip -n b address add 10.0.0.5/24 dev eth0
 event move prod b=10.0.0.5
 client member list | grep -F 'b, https://10.0.0.5:2380, https://10.0.0.5:2379'

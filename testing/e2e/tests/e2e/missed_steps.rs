@@ -36,7 +36,8 @@ fn a_missing_join_line_and_the_missing_settings_of_a_new_host_are_named() {
         add_join a b; await has 'disks, c could form' pintle diagnose
         add_join c; await lacks 'empty cluster' pintle diagnose
         [[ $out != *differ* ]]
-        pintle cert member prod d=${HOST}2; install d; start d
+        pintle cert member prod d=${HOST}2; grep ^audit-log prod/hosts/d/etcd.conf.yml
+        sed -i '/^backup-url\|^audit-log/d' prod/hosts/d/etcd.conf.yml; install d; start d
         await has 'backups differ: a, b, c have --backup-url; d has none' pintle diagnose
         [[ $out = *'audit logs differ: a, b, c have --audit-log; d has none'* ]]"#,
     );

@@ -311,6 +311,9 @@ impl Host {
             findings.extend(takeover::obstacles_to_swap(&self.cluster));
             findings.extend(version.as_deref().and_then(|it| self.find_obstacle_to_hold(it)));
             steps.hold = version;
+        } else if steps.restart {
+            // An unfinished return may have taken the variable from the service.
+            steps.hold = self.process.variable(HOLD_VARIABLE);
         }
         Ok(steps)
     }

@@ -107,6 +107,8 @@ async fn add_member(context: &mut Context) -> Result<(), Error> {
     folder.add_host(&host, &config)?;
     copy_shared_files(&folder, &others, &host)?;
     folder.write_join(false)?;
+    // An earlier copy could take it for a retired host with the same name.
+    folder.note_change()?;
     if !differing.is_empty() {
         let keys = Vec::from_iter(differing).join(", ");
         context.write_error_line(format_args!(

@@ -42,7 +42,9 @@ async fn run(context: &mut Context) -> Result<(), Error> {
             .push(json!({ "name": name, "address": address, "serves": serves, "survey": survey }));
     }
     let all_retired = Retired::all(&folder)?;
-    for member in state.members() {
+    let mut members = Vec::from_iter(state.members());
+    members.sort_by_key(|member| state.outage_of(member).is_none());
+    for member in members {
         let same = all_retired.iter().filter(|it| it.is(member, &folder, &hosts));
         let best = same.max_by_key(|it| member.peer_urls.contains(&it.host.peer_url()));
         let Some(Retired { host: Host { name, address }, .. }) = best else { continue };

@@ -94,6 +94,19 @@ fn an_edit_on_the_host_is_kept_also_without_a_record() {
 }
 
 #[test]
+fn a_copy_that_has_only_missed_edits_can_give_them_up() {
+    let with_variable = |overwrites| {
+        after(|wanted, host| {
+            set(&mut wanted.files, STATES, "own 1\nfirst 0\n");
+            set(&mut host.files, STATES, "other 1\nfirst 0\n");
+            wanted.overwrites = overwrites;
+        })
+    };
+    assert!(with_variable(false).contains("is outdated"));
+    assert_eq!(with_variable(true), STATES);
+}
+
+#[test]
 fn no_variable_lets_an_outdated_or_foreign_folder_pass() {
     for (path, text, words) in [
         (CHANGES, "c1\nc2\n", "is outdated"),

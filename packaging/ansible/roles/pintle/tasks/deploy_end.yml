@@ -15,6 +15,11 @@
 - name: Show the cluster's warnings
   run_once: true  # noqa: run-once[task]
   block:
+    - name: Say that the folder has changed
+      ansible.builtin.debug:
+        msg: "{{ hostvars.localhost.pintle_cluster.changes }}"
+      when: hostvars.localhost.pintle_cluster.changes != []
+
     - name: Ask for the status
       ansible.builtin.import_tasks: ask_folder.yml
       vars:

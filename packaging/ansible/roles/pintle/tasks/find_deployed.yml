@@ -13,11 +13,6 @@
     pintle_arguments: [cert, hosts, "{{ pintle_folder_path }}", "--note-changes={{ not ansible_check_mode }}"]
     pintle_changes_cluster: true
 
-- name: Show what has changed in the folder
-  ansible.builtin.debug:
-    msg: "{{ pintle_answer.changes }}"
-  when: pintle_answer.changes != []
-
 - name: Note the hosts
   ansible.builtin.set_fact:
     pintle_cluster: "{{ pintle_answer }}"

@@ -44,6 +44,8 @@ finish_rotation() {
     refuses "Step $step of 4" pintle cert rotate prod
     printed <output | sed '/cert rotate/d' >steps
     bash -euo pipefail steps
+    # The connections of `hold` stand for a thief, whom only --force locks out.
+    [[ -z ${connections[*]:-} ]] || sed -i 's/prod --clients-ready$/& --force/' output
     take_steps
   done
   grep 'The rotation is finished' output

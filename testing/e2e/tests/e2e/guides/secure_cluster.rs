@@ -134,7 +134,7 @@ fn a_step_that_is_left_out_fails_a_later_one_or_is_named_by_diagnose() {
     for (left_out, words) in [
         (START, "a step has failed"),
         (line_with("hosts/c"), "a step has failed"),
-        (AUTH, "a step has failed"),
+        (AUTH, "authentication is off"),
         (line_with("user add"), "a step has failed"),
         (line_with("auth enable"), "authentication is off"),
         (JOIN, "could form an empty cluster"),
