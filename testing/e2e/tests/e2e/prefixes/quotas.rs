@@ -185,7 +185,7 @@ fn thousands_of_refusals_leave_the_hashes_of_etcd_equal() {
     assert!((150..=300).contains(&written), "{written}");
     assert!(results.iter().filter_map(|it| it.as_ref().err()).all(|status| status.code == 8));
     assert_eq!(cluster.check_equal_hashes().unwrap(), 1 + written as i64);
-    assert_warning(cluster.member(0), &["quotas of prefixes differ", "has none"]);
+    assert_warning(cluster.member(0), &["quotas of prefixes differ", "m0, m1 have none"]);
 }
 
 #[test]
