@@ -91,7 +91,9 @@ async fn monitor(member: EndpointHandle, at: usize, all: watch::Sender<Vec<Healt
         if behind_since.take_if(|since| since.elapsed() >= RECOVERY_TIME).is_some() {
             member.disconnect_all();
         } else if is_lost && !is_behind && Instant::now() >= next_new_connection {
-            leave_if_worse(&member, &member.with_own_connection()).await;
+            if is_worse(&member, &member.with_own_connection()).await {
+                member.disconnect_all();
+            }
             next_new_connection = Instant::now() + RECOVERY_TIME;
         }
         sleep(if error.is_from_learner() { PROBE_INTERVAL } else { RETRY_DELAY }).await;
@@ -114,7 +116,12 @@ async fn follow(member: &EndpointHandle, on_serving: impl FnOnce()) -> Result<!,
                 .await
                 .or_else(|it| if it.is_for_lack_of_leader() { Ok(()) } else { Err(it) })?;
             let others = member.other_connections();
-            join_all(others.iter().map(|other| leave_if_worse(other, member))).await;
+            let leave_if_worse = |other| async move {
+                if is_worse(other, member).await {
+                    other.disconnect();
+                }
+            };
+            join_all(others.iter().map(leave_if_worse)).await;
         }
     };
     tokio::select! {
@@ -124,11 +131,9 @@ async fn follow(member: &EndpointHandle, on_serving: impl FnOnce()) -> Result<!,
     }
 }
 
-/// Closes a connection that fails both before and after another one has served.
-async fn leave_if_worse(own: &EndpointHandle, other: &EndpointHandle) {
-    if probe(own).await.is_err() && probe(other).await.is_ok() && probe(own).await.is_err() {
-        own.disconnect();
-    }
+/// Returns whether a connection fails both before and after another one has served.
+async fn is_worse(own: &EndpointHandle, other: &EndpointHandle) -> bool {
+    probe(own).await.is_err() && probe(other).await.is_ok() && probe(own).await.is_err()
 }
 
 fn with_leader() -> Metadata {
