@@ -147,12 +147,16 @@ fn lines(files: &Files, path: &str) -> Vec<String> {
 fn check_folder(wanted: &Files, present: &Files) -> Result<(), Finding> {
     let (keys, own_keys) = (lines(wanted, BACKUP_KEYS), lines(present, BACKUP_KEYS));
     let changes = lines(wanted, CHANGES);
+    let differs = |path: &String| path != STATES && present.get(path) != wanted.get(path);
     let text = if !own_keys.is_empty() && own_keys.iter().all(|key| !keys.contains(key)) {
         "the host has the files of another cluster, whose key of the backups may be the only one"
     } else if lines(present, CHANGES).iter().any(|change| !changes.contains(change)) {
         "this copy of the folder is outdated"
     } else if own_keys.first().is_some_and(|newest| !keys.contains(newest)) {
         "this copy of the folder is outdated, since it lacks the host's newest key of the backups"
+    } else if has_unknown_state(wanted, present) && key_files(wanted).any(differs) {
+        // With the user's own authority, a revocation or a new authority leaves no change.
+        "this copy of the folder is outdated, and has other certificates or revocations"
     } else {
         return Ok(());
     };
@@ -160,6 +164,12 @@ fn check_folder(wanted: &Files, present: &Files) -> Result<(), Finding> {
         text,
         "use the folder that the host last got: see docs/operate/certificates.md",
     ))
+}
+
+/// Returns whether the host has got files from another copy of the folder.
+fn has_unknown_state(wanted: &Files, present: &Files) -> bool {
+    let states = lines(wanted, STATES);
+    lines(present, STATES).iter().any(|state| !states.contains(state))
 }
 
 /// Fails if the member would start as another one, or without its data.
@@ -197,8 +207,7 @@ fn check_edits(
     deployed: Option<&Settings>,
 ) -> Result<(), Finding> {
     let remedy = "make the same edit in the folder, or give it up with pintle_overwrite_edits=true";
-    let states = lines(&wanted.files, STATES);
-    if lines(&survey.files, STATES).iter().any(|state| !states.contains(state)) {
+    if has_unknown_state(&wanted.files, &survey.files) {
         return Err(Finding::error(
             "this copy of the folder is outdated, because the host has got files from another one",
             "use that copy, or give up its edits with pintle_overwrite_edits=true",

@@ -104,6 +104,12 @@ fn a_copy_that_has_only_missed_edits_can_give_them_up() {
     };
     assert!(with_variable(false).contains("is outdated"));
     assert_eq!(with_variable(true), STATES);
+    let refusal = after(|wanted, host| {
+        set(&mut host.files, STATES, "other 1\n");
+        set(&mut host.files, REVOCATION_LIST, "2");
+        wanted.overwrites = true;
+    });
+    assert!(refusal.contains("other certificates or revocations"), "{refusal}");
 }
 
 #[test]
