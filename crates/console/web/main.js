@@ -37,13 +37,13 @@ function toggleTheme() {
 }
 
 /**
- * Keeps the second click of a double click from the buttons of a dialog. It would land on whatever
- * the first has brought up, such as Close in the dialog that offers Undo.
+ * Keeps the second click of a double click from the controls of a dialog or a form. It would land on
+ * whatever the first has brought up, such as Close in the dialog that offers Undo.
  * @param {MouseEvent} event
  */
 function ignoreRepeatedClick(event) {
   if (event.detail < 2 || !(event.target instanceof Element)) return;
-  if (!event.target.closest('dialog button')) return;
+  if (!event.target.closest('dialog :is(button, label), form footer')) return;
   event.preventDefault();
   event.stopPropagation();
 }
