@@ -114,11 +114,15 @@ fn the_printed_steps_lead_to_a_secure_cluster_that_renews_and_reports_outages() 
     guide.assert_complete();
 }
 
-/// A certificate of the application that expires soon, which its watch keeps in use.
+/// A certificate of the application that is a year old, and expires soon.
 const EXPIRING_CLIENT: &str = r#"
 key=prod/clients/app/client.key
-openssl req -new -key $key -subj /CN=app | openssl x509 -req -days 9 -out expiring.crt \
-    -CA prod/authority/ca.crt -CAkey prod/authority/ca.key -set_serial 1
+openssl req -new -key $key -subj /CN=app -out request
+printf '%s\n' '[own]' database=index serial=serial policy=names '[names]' CN=supplied >ca.cnf
+touch index; echo 01 >serial
+openssl ca -batch -config ca.cnf -name own -outdir . -notext -md sha256 -in request \
+    -cert prod/authority/ca.crt -keyfile prod/authority/ca.key -out expiring.crt \
+    -startdate "$(date -ud '1 year ago' +%Y%m%d%H%M%SZ)" -days 9
 pintle --cert expiring.crt --key $key get /app/a
 pintle diagnose >report; grep '^warning.*"app" at .* expires in [89] days' report
 curl -s http://10.0.0.1:2381/metrics >metrics

@@ -40,11 +40,13 @@ fn an_upgraded_cluster_with_a_learner_and_passwords_gets_no_false_finding() {
     cluster.add_member(&Server::etcd_3(4), true).unwrap();
     enable_auth(&mut cluster);
     let report = assert_healthy(&cluster, &[ROOT], &["m1 is a learner", "m0 (3.4."]);
-    assert!(report.contains("error: this version accepts a new password"), "{report}");
+    let error = "error: if authentication is on, this version accepts a new password";
+    assert!(report.contains(error), "{report}");
     for minor in 5..=6 {
         cluster.restart_all_as(&[0, 1], &Server::etcd_3(minor)).unwrap();
         wait_for_version(&cluster, minor);
-        let report = assert_healthy(&cluster, &[ROOT], &["m1 is a learner"]);
+        let expected = ["m1 is a learner", "during an alarm, this version"];
+        let report = assert_healthy(&cluster, &[ROOT], &expected);
         assert!(report.contains(&format!("ETCD_MAX_CLUSTER_VERSION=3.{minor}\n")), "{report}");
     }
 }
