@@ -22,7 +22,7 @@
 //!
 //! Files in reading order: `options`, `channel`, `problems`, `cluster_client`, `watcher`,
 //! `past_events`, `page_reader`, `key_writer`, `connector`, `endpoint`, `connection`, `call`,
-//! `error`; `v2`.
+//! `error`; `span`, `permissions`, `readable`, `listing`; `v2`.
 
 mod call;
 mod channel;
@@ -32,10 +32,14 @@ mod connector;
 mod endpoint;
 mod error;
 mod key_writer;
+mod listing;
 mod options;
 mod page_reader;
 mod past_events;
+mod permissions;
 mod problems;
+mod readable;
+mod span;
 #[cfg(test)]
 mod tests;
 mod v2;
@@ -49,9 +53,12 @@ pub use connector::Connector;
 pub use endpoint::{endpoint_url, split_endpoints};
 pub use error::{Error, NO_LEADER};
 pub use key_writer::{ConditionalPut, KeyWriter, PutOutcome, has_revision};
+pub use listing::{Entry, Listing};
 pub use options::{DialOptions, Options, User};
 pub use page_reader::PageReader;
 pub use past_events::read_past_events;
 pub use problems::ConnectionProblems;
+pub use readable::Readable;
+pub use span::Span;
 pub use v2::{HttpClient, HttpOptions, V2Error, V2Event, V2Node, V2Response};
 pub use watcher::{Watcher, cancel_reason};

@@ -1,12 +1,10 @@
 //! The calls for keys. They have the same arguments and replies for the v3 and the v2 API.
 //!
-//! Files in reading order: this one, `page`, `spans`, `v3`, `previews`, `history`, `transfer`,
-//! `v2`.
+//! Files in reading order: this one, `page`, `v3`, `previews`, `history`, `transfer`, `v2`.
 
 mod history;
 mod page;
 mod previews;
-mod spans;
 mod transfer;
 mod v2;
 mod v3;
@@ -14,13 +12,14 @@ mod v3;
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_client::Listing;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Kind};
 use crate::json::{Base64, Revision, base64};
 use crate::session::Session;
-use page::{Listing, Search};
+use page::{LISTED_ENTRIES, Search};
 pub(crate) use transfer::{compare, export, import, undelete};
 
 /// The longest time for which a call waits for a change. Proxies close idle connections.
@@ -54,7 +53,7 @@ pub(crate) struct Arguments {
 /// The call `list`: the next keys and directories below a prefix.
 pub(crate) async fn list(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
     let Arguments { v2, key, from, flat, .. } = arguments;
-    let listing = Listing::new(key.0, flat);
+    let listing = Listing::new(key.0, flat, LISTED_ENTRIES);
     match v2 {
         true => v2::list(session, listing, from.0).await,
         false => v3::list(session, listing, from.0).await,

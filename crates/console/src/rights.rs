@@ -75,7 +75,8 @@ pub(crate) async fn require_root(session: &Session<'_>) -> Result<(), Error> {
 /// The call `rights`. It has no permissions for root, and if they cannot be read.
 pub(crate) async fn describe(session: &Session<'_>) -> Result<Value, Error> {
     let is_root = is_root(session).await?;
-    let permissions = if is_root { None } else { users::own_permissions(session).await.ok() };
+    let own = session.client.permissions_of_user(&session.user_name);
+    let permissions = if is_root { None } else { own.await.ok() };
     let permissions = permissions.map(|all| Vec::from_iter(all.iter().map(users::describe)));
     Ok(json!({ "is_root": is_root, "permissions": permissions }))
 }

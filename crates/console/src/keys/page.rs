@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
+use pintle_client::{Entry, Listing};
 use serde_json::{Value, json};
 
 use crate::json::base64;
@@ -12,61 +13,27 @@ const MATCHES: usize = 50;
 /// The number of bytes of a value that are shown before and after a match.
 const CONTEXT_BYTES: usize = 40;
 
-/// A key, or a directory: all keys with a prefix that ends with a slash.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Entry {
-    pub(super) key: Bytes,
-    /// For a directory, its number of keys.
-    pub(super) count: Option<i64>,
+/// Returns the keys of a listing that are no directories, with their positions.
+pub(super) fn listed_keys(listing: &Listing) -> Vec<(usize, Bytes)> {
+    let keys = listing.entries.iter().enumerate().filter(|(_, entry)| entry.count.is_none());
+    keys.map(|(at, entry)| (at, entry.key.clone())).collect()
 }
 
-#[derive(Debug)]
-pub(super) struct Listing {
-    pub(super) prefix: Bytes,
-    pub(super) is_flat: bool,
-    pub(super) entries: Vec<Entry>,
-}
-
-impl Listing {
-    pub(super) fn new(prefix: Bytes, is_flat: bool) -> Self {
-        Self { prefix, is_flat, entries: Vec::new() }
-    }
-
-    /// Adds a key that has the prefix. Returns false if it belongs to the next page.
-    pub(super) fn add(&mut self, key: &Bytes) -> bool {
-        let rest = key.get(self.prefix.len()..).filter(|_| !self.is_flat).unwrap_or_default();
-        let directory = memchr::memchr(b'/', rest).map(|at| &key[..=self.prefix.len() + at]);
-        if let Some(Entry { key: last, count: Some(count) }) = self.entries.last_mut()
-            && directory == Some(last)
-        {
-            *count += 1;
-            return true;
-        }
-        let has_room = self.entries.len() < LISTED_ENTRIES;
-        if has_room {
-            let key = Bytes::copy_from_slice(directory.unwrap_or(key));
-            self.entries.push(Entry { key, count: directory.map(|_| 1) });
-        }
-        has_room
-    }
-
-    /// Returns the keys that are no directories, with their positions.
-    pub(super) fn keys(&self) -> Vec<(usize, Bytes)> {
-        let keys = self.entries.iter().enumerate().filter(|(_, entry)| entry.count.is_none());
-        keys.map(|(at, entry)| (at, entry.key.clone())).collect()
-    }
-
-    pub(super) fn to_json(&self, next: Option<&[u8]>, total: Option<i64>, revision: i64) -> Value {
-        let entries = self.entries.iter().map(|Entry { key, count }| {
-            json!({ "key": base64(key), "is_directory": count.is_some(), "count": count })
-        });
-        json!({
-            "entries": Vec::from_iter(entries),
-            "next": next.map(base64),
-            "total": total,
-            "revision": revision.to_string(),
-        })
-    }
+pub(super) fn listing_json(
+    listing: &Listing,
+    next: Option<&[u8]>,
+    total: Option<i64>,
+    revision: i64,
+) -> Value {
+    let entries = listing.entries.iter().map(|Entry { key, count }| {
+        json!({ "key": base64(key), "is_directory": count.is_some(), "count": count })
+    });
+    json!({
+        "entries": Vec::from_iter(entries),
+        "next": next.map(base64),
+        "total": total,
+        "revision": revision.to_string(),
+    })
 }
 
 /// A search for a text, in which ASCII letters match in either case.
@@ -138,29 +105,6 @@ pub(super) fn character_boundary(value: &[u8], at: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn each_key_is_in_one_entry_whatever_its_slashes() {
-        let keys = ["a/", "a//", "a//b", "a/b", "a/b-", "a/b/", "a/b/c/d", "a/b0"];
-        let mut listing = Listing::new("a/".into(), false);
-        assert!(keys.iter().all(|key| listing.add(&Bytes::from(*key))));
-        let expected = [
-            ("a/", None),
-            ("a//", Some(2)),
-            ("a/b", None),
-            ("a/b-", None),
-            ("a/b/", Some(2)),
-            ("a/b0", None),
-        ];
-        assert_eq!(listing.entries, expected.map(|(key, count)| Entry { key: key.into(), count }));
-    }
-
-    #[test]
-    fn a_full_page_still_counts_the_keys_of_its_last_directory() {
-        let mut listing = Listing::new(Bytes::new(), false);
-        assert!((0..LISTED_ENTRIES).all(|at| listing.add(&format!("{at:03}/a").into())));
-        assert!(listing.add(&"199/b".into()) && !listing.add(&"200/a".into()));
-    }
 
     #[test]
     fn a_search_ignores_the_case_and_cuts_no_character() {

@@ -5,15 +5,14 @@
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use pintle_client::{ClusterClient, ConditionalPut, KeyWriter, PutOutcome};
+use pintle_client::{ClusterClient, ConditionalPut, KeyWriter, PutOutcome, Readable, Span};
 use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 use pintle_proto::mvccpb::KeyValue;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Arguments;
-use super::spans::Span;
-use super::v3::{Readable, Scan};
+use super::v3::{Scan, find_readable};
 use crate::error::Error;
 use crate::json::{Base64, Revision, base64, lease_id};
 use crate::session::Session;
@@ -57,7 +56,7 @@ async fn read_page(
 /// The call `export`: the next keys of a prefix that the user may read, at one revision.
 pub(crate) async fn export(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
     let Arguments { key: Base64(prefix), from, revision: Revision(revision), .. } = arguments;
-    let readable = Readable::find(session, prefix.clone()).await?;
+    let readable = find_readable(session, prefix.clone()).await?;
     let revision = if revision == 0 { readable.revision } else { revision };
     let (keys, next) = read_page(session, Scan::new(&readable, &from.0, revision)).await?;
     let keys = keys.iter().map(|kv| {

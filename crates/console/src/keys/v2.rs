@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use http::Method;
-use pintle_client::{V2Error, V2Node};
+use pintle_client::{Entry, Listing, V2Error, V2Node};
 use serde_json::{Value, json};
 
-use super::page::{Entry, LISTED_ENTRIES, Listing, Search};
+use super::page::{LISTED_ENTRIES, Search, listed_keys, listing_json};
 use super::{describe_value, previews};
 use crate::error::{Error, Kind, V2_KEY_NOT_FOUND};
 use crate::session::Session;
@@ -70,8 +70,8 @@ pub(super) async fn list(
     listing.entries.sort_by(|a, b| a.key.cmp(&b.key));
     let next = listing.entries.get(LISTED_ENTRIES).map(|entry| entry.key.clone());
     listing.entries.truncate(LISTED_ENTRIES);
-    let mut page = listing.to_json(next.as_deref(), total, index);
-    add_previews(&mut page, listing.keys(), &nodes);
+    let mut page = listing_json(&listing, next.as_deref(), total, index);
+    add_previews(&mut page, listed_keys(&listing), &nodes);
     Ok(page)
 }
 

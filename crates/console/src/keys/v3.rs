@@ -4,38 +4,31 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::select_all;
-use pintle_client::{ClusterClient, Error as CallError, PageReader, Watcher, has_revision};
+use pintle_client::{
+    ClusterClient, Error as CallError, Listing, PageReader, Readable, Span, Watcher, has_revision,
+};
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::response_op::Response;
 use pintle_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
-    TxnResponse, WatchCreateRequest,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
+    WatchCreateRequest,
 };
-use pintle_proto::key_range::{self, NO_END};
+use pintle_proto::key_range;
 use pintle_proto::mvccpb::KeyValue;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::page::{Entry, LISTED_ENTRIES, Listing, Search};
-use super::spans::Span;
+use super::page::{Search, listed_keys, listing_json};
 use super::{describe_value, previews};
 use crate::error::{Error, Kind};
 use crate::json::lease_id;
 use crate::session::Session;
-use crate::users;
 
 /// The time after which a page ends, even if it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(200);
 const SCAN_BYTES: usize = 512 << 10;
-
-/// The keys with a prefix that the user may read.
-pub(super) struct Readable {
-    pub(super) spans: Vec<Span>,
-    pub(super) count: i64,
-    pub(super) revision: i64,
-}
 
 /// Reads keys in their order, in replies of about [`SCAN_BYTES`].
 pub(super) struct Scan<'a> {
@@ -60,97 +53,35 @@ impl<'a> Scan<'a> {
         let Some(span) = &self.next else { return Ok(Vec::new()) };
         // A member that is behind may not have the revision yet.
         let serializable = revision == 0;
-        let range = RangeRequest { keys_only, revision, serializable, ..request(span) };
+        let range = RangeRequest { keys_only, revision, serializable, ..span.request() };
         let reply = self.pages.read(client, &range).await?;
         self.next = self.readable.after_reply(span, &reply);
         Ok(reply.kvs)
     }
 }
 
-fn request(span: &Span) -> RangeRequest {
-    let (key, range_end) = (span.start.clone(), span.end.clone());
-    RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() }
+/// Returns the keys with a prefix that the user of the session may read.
+pub(super) async fn find_readable(session: &Session<'_>, prefix: Bytes) -> Result<Readable, Error> {
+    Ok(Readable::find(&session.client, &session.user_name, prefix).await?)
 }
 
-impl Readable {
-    pub(super) async fn find(session: &Session<'_>, prefix: Bytes) -> Result<Self, Error> {
-        let whole = Span::of_prefix(prefix);
-        match Self::count(&session.client, vec![whole.clone()]).await {
-            Err(denied @ Error { kind: Kind::Denied, .. }) => {
-                let spans = whole.permitted_by(&users::read_permissions(session).await?);
-                if spans.is_empty() {
-                    Err(denied)
-                } else {
-                    Self::count(&session.client, spans).await
-                }
-            }
-            found => found,
-        }
-    }
-
-    async fn count(client: &ClusterClient, spans: Vec<Span>) -> Result<Self, Error> {
-        let (mut count, mut revision) = (0, None);
-        for span in &spans {
-            let request = RangeRequest { count_only: true, serializable: false, ..request(span) };
-            let reply = client.read(&request).await?;
-            count += reply.count;
-            revision.get_or_insert(reply.header.unwrap_or_default().revision);
-        }
-        Ok(Self { spans, count, revision: revision.unwrap_or_default() })
-    }
-
-    /// Returns the first span with keys from this one on.
-    fn starting_at(&self, key: &Bytes) -> Option<Span> {
-        self.spans.iter().find_map(|span| span.starting_at(key))
-    }
-
-    /// Returns the first span after the keys before `end`.
-    fn after(&self, end: &Bytes) -> Option<Span> {
-        self.starting_at(end).filter(|_| *end != NO_END)
-    }
-
-    /// Returns the first span after the keys of a reply for `span`.
-    fn after_reply(&self, span: &Span, reply: &RangeResponse) -> Option<Span> {
-        match reply.kvs.last().filter(|_| reply.more) {
-            Some(last) => self.after(&key_range::key_after(&last.key)),
-            None => self.after(&span.end),
-        }
-    }
-}
-
-/// Lists keys. Of a large directory, it reads the first keys and the number, and skips the rest.
 pub(super) async fn list(
     session: &Session<'_>,
     mut listing: Listing,
     from: Bytes,
 ) -> Result<Value, Error> {
     let (client, started) = (&session.client, Instant::now());
-    let readable = Readable::find(session, listing.prefix.clone()).await?;
+    let readable = find_readable(session, listing.prefix.clone()).await?;
     let mut next = readable.starting_at(&from);
-    while let Some(span) = next.take() {
-        let limit = LISTED_ENTRIES as i64 + 1;
-        let reply = client.read(&RangeRequest { keys_only: true, limit, ..request(&span) }).await?;
-        if let Some(rest) = reply.kvs.iter().find(|kv| !listing.add(&kv.key)) {
-            next = readable.starting_at(&rest.key);
-            break;
-        }
-        next = readable.after_reply(&span, &reply);
-        if let (Some(rest), Some(Entry { key, count: Some(count) })) =
-            (&next, listing.entries.last_mut())
-            && rest.start.starts_with(key)
-        {
-            let directory = Span::of_prefix(key.clone());
-            let parts = readable.spans.iter().filter_map(|span| span.intersection(&directory));
-            *count = Readable::count(client, parts.collect()).await?.count;
-            next = readable.after(&directory.end);
-        }
-        if started.elapsed() > PAGE_TIME && !listing.entries.is_empty() {
+    while let Some(span) = &next {
+        next = listing.read(client, &readable, span).await?;
+        if listing.is_full() || (started.elapsed() > PAGE_TIME && !listing.entries.is_empty()) {
             break;
         }
     }
     let next = next.as_ref().map(|span| &span.start[..]);
-    let mut page = listing.to_json(next, Some(readable.count), readable.revision);
-    previews::add(client, &mut page, listing.keys()).await;
+    let mut page = listing_json(&listing, next, Some(readable.count), readable.revision);
+    previews::add(client, &mut page, listed_keys(&listing)).await;
     Ok(page)
 }
 
@@ -161,7 +92,7 @@ pub(super) async fn search(
     prefix: Bytes,
     from: Bytes,
 ) -> Result<Value, Error> {
-    let readable = Readable::find(session, prefix).await?;
+    let readable = find_readable(session, prefix).await?;
     let (started, keys_only) = (Instant::now(), !search.in_values);
     let mut scan = Scan { keys_only, ..Scan::new(&readable, &from, 0) };
     // Without a match, there is only the progress to show.
@@ -207,7 +138,7 @@ pub(super) async fn wait_for_change(
     revision: i64,
 ) -> Result<(), Error> {
     let spans = match is_prefix {
-        true => Readable::find(session, key).await?.spans,
+        true => find_readable(session, key).await?.spans,
         false => vec![Span { start: key, end: Bytes::new() }],
     };
     let watches = spans.into_iter().map(|Span { start: key, end: range_end }| {

@@ -2,20 +2,28 @@
 
 use bytes::Bytes;
 use pintle_proto::authpb::Permission;
+use pintle_proto::etcdserverpb::RangeRequest;
 use pintle_proto::key_range::{self, NO_END};
 
 /// The keys from `start` up to, but without, `end`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Span {
-    pub(super) start: Bytes,
+pub struct Span {
+    /// The first key.
+    pub start: Bytes,
     /// [`NO_END`] for all further keys.
-    pub(super) end: Bytes,
+    pub end: Bytes,
 }
 
 impl Span {
-    pub(super) fn of_prefix(prefix: Bytes) -> Self {
+    /// Returns the span of all keys with a prefix.
+    pub fn of_prefix(prefix: Bytes) -> Self {
         let (start, end) = key_range::with_prefix(prefix);
         Self { start, end }
+    }
+
+    /// Returns the request that reads the keys.
+    pub fn request(&self) -> RangeRequest {
+        RangeRequest { key: self.start.clone(), range_end: self.end.clone(), ..Default::default() }
     }
 
     fn of_permission(Permission { key, range_end, .. }: &Permission) -> Self {
@@ -28,20 +36,20 @@ impl Span {
     }
 
     /// Returns the part from a key on, if there is one.
-    pub(super) fn starting_at(&self, key: &Bytes) -> Option<Self> {
+    pub(crate) fn starting_at(&self, key: &Bytes) -> Option<Self> {
         let start = self.start.clone().max(key.clone());
         self.ends_after(&start).then(|| Self { start, end: self.end.clone() })
     }
 
     /// Returns the keys that both have, if there are any.
-    pub(super) fn intersection(&self, other: &Self) -> Option<Self> {
+    pub(crate) fn intersection(&self, other: &Self) -> Option<Self> {
         let ends_first = self.end != NO_END && other.ends_after(&self.end);
         let (first, second) = if ends_first { (self, other) } else { (other, self) };
         first.starting_at(&second.start)
     }
 
     /// Returns the parts that these permissions cover, in their order and without overlaps.
-    pub(super) fn permitted_by(&self, permissions: &[Permission]) -> Vec<Self> {
+    pub(crate) fn permitted_by(&self, permissions: &[Permission]) -> Vec<Self> {
         let parts = permissions.iter().filter_map(|it| self.intersection(&Self::of_permission(it)));
         let mut parts: Vec<_> = parts.collect();
         parts.sort_by(|a, b| a.start.cmp(&b.start));
