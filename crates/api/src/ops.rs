@@ -16,7 +16,7 @@ mod routes;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use http::header::{ALLOW, ORIGIN};
+use http::header::{ALLOW, ORIGIN, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, request};
 use pintle_node::Node;
 use pintle_urltext::{DecodedByte, percent_decode};
@@ -136,7 +136,7 @@ async fn respond(
     request: Request,
 ) -> Response<HttpBody> {
     let parts = &request.parts;
-    let Some(route) = route else { return HttpBody::whole(not_found()) };
+    let Some(route) = route else { return HttpBody::whole(unknown_path(router, parts)) };
     if !route.accepts(&parts.method) {
         return HttpBody::whole(method_not_allowed(route.methods));
     }
@@ -179,6 +179,18 @@ fn version(router: &Router, _: &request::Parts) -> Response<Bytes> {
         body["etcdserver"], body["etcdcluster"], body["storage"]
     );
     typed_response(StatusCode::OK, JSON, body)
+}
+
+/// Tells a person with curl how to get the v2 API. Libraries get the text of etcd, which they may
+/// compare.
+fn unknown_path(router: &Router, parts: &request::Parts) -> Response<Bytes> {
+    const NO_V2: &str = "404 page not found\nThe v2 API is off. To turn it on, add --enable-v2.\n";
+    let is_curl =
+        parts.headers.get(USER_AGENT).is_some_and(|it| it.as_bytes().starts_with(b"curl/"));
+    match is_curl && !router.has_v2 && parts.uri.path().starts_with("/v2/") {
+        true => text_response(StatusCode::NOT_FOUND, NO_V2),
+        false => not_found(),
+    }
 }
 
 fn not_found() -> Response<Bytes> {
