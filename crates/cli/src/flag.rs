@@ -21,6 +21,8 @@ pub struct Flag {
     pub letter: Option<char>,
     /// The command does not run without the flag.
     pub is_required: bool,
+    /// The values that a shell offers for it.
+    pub values: &'static [&'static str],
 }
 
 /// Returns the definition of a flag.
@@ -30,7 +32,7 @@ pub const fn flag(
     default: &'static str,
     usage: &'static str,
 ) -> Flag {
-    Flag { name, kind, default, usage, letter: None, is_required: false }
+    Flag { name, kind, default, usage, letter: None, is_required: false, values: &[] }
 }
 
 /// A flag or an argument that the command does not accept. The text is that of etcd's programs.
@@ -153,10 +155,12 @@ impl FlagKind {
             FlagKind::Int => {
                 FlagValue::Int(parse_int(text).map_err(|error| strconv("ParseInt", error))?)
             }
-            FlagKind::Seconds => match GoDuration::parse(text).ok().filter(|time| time.0 > 0) {
-                Some(time) => FlagValue::Int(time.to_std().as_secs_f64().ceil() as i64),
-                None => FlagKind::Int.parse(given)?,
-            },
+            FlagKind::Seconds => {
+                match GoDuration::parse_as_typed(text).ok().filter(|time| time.0 > 0) {
+                    Some(time) => FlagValue::Int(time.to_std().as_secs_f64().ceil() as i64),
+                    None => FlagKind::Int.parse(given)?,
+                }
+            }
             FlagKind::Uint(bits) => {
                 let number = parse_uint(text, bits);
                 FlagValue::Uint(number.map_err(|error| strconv("ParseUint", error))?)
@@ -174,6 +178,11 @@ impl Flag {
     /// Makes the flag a required one.
     pub const fn required(self) -> Flag {
         Flag { is_required: true, ..self }
+    }
+
+    /// Adds the values that a shell offers.
+    pub const fn values(self, values: &'static [&'static str]) -> Flag {
+        Flag { values, ..self }
     }
 
     fn default_value(&self) -> FlagValue {

@@ -17,7 +17,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use crate::flag::{Flag, FlagKind, Flags, flag};
 use crate::similar::did_you_mean;
 
-pub use completion::{SHELLS, completion};
+pub use completion::SHELLS;
 pub use examples::{example_lines, shell_words};
 pub use help::flag_lines;
 pub use similar::similar_names;
@@ -64,6 +64,8 @@ pub struct Command<R: 'static> {
     /// Whether it came after another command with the same first letters. That one keeps the
     /// abbreviations which fit both.
     pub is_newer: bool,
+    /// Whether unknown flags with two dashes are words, which the command passes on.
+    pub passes_flags_on: bool,
 }
 
 /// The arguments of a command.
@@ -124,6 +126,7 @@ impl<R: 'static> Command<R> {
         valid_arguments: &[],
         run: None,
         is_newer: false,
+        passes_flags_on: false,
     };
 
     /// Returns the commands that the help lists.

@@ -10,6 +10,7 @@ mod console;
 mod context;
 mod del;
 mod diagnose;
+mod edit;
 mod elect;
 mod endpoint;
 mod export;
@@ -19,6 +20,7 @@ mod history;
 mod import;
 mod lease;
 mod lock;
+pub(crate) mod ls;
 mod maintenance;
 mod make_mirror;
 mod member;
@@ -44,6 +46,7 @@ mod words;
 use std::pin::Pin;
 
 use pintle_cli::program::Program;
+use pintle_cli::{Flag, Flags};
 
 pub(crate) use version::VERSION;
 
@@ -73,7 +76,7 @@ pub(crate) type Run =
     for<'a> fn(&'a mut Context) -> Pin<Box<dyn Future<Output = Result<(), Error>> + 'a>>;
 
 /// The titles of the groups in the help text.
-const KEY_VALUE: &str = "Key-value commands";
+pub(crate) const KEY_VALUE: &str = "Key-value commands";
 const MAINTENANCE: &str = "Cluster maintenance commands";
 const CONCURRENCY: &str = "Concurrency commands";
 const AUTHENTICATION: &str = "Authentication commands";
@@ -138,13 +141,38 @@ pub(crate) static PROGRAM: Program<Run> = Program {
     examples: include_str!("commands/examples.txt"),
 };
 
-/// The commands for a running cluster that exist only under the name `pintle`.
+/// The commands for a running cluster that exist only under the name `pintle`, or have further
+/// flags there.
 pub(crate) static OWN_PROGRAM: Program<Run> = Program {
     root: Command {
         usage: "pintle",
-        commands: &[grant::COMMAND, status::COMMAND, restart::COMMAND],
+        commands: &[
+            get::OWN_COMMAND,
+            put::OWN_COMMAND,
+            import::OWN_COMMAND,
+            ls::COMMAND,
+            edit::COMMAND,
+            grant::COMMAND,
+            status::COMMAND,
+            restart::COMMAND,
+        ],
         ..Command::EMPTY
     },
     examples: include_str!("commands/own_examples.txt"),
     ..PROGRAM
 };
+
+/// Returns the flags of a command without the last ones, which only `pintle` has.
+const fn without_last(flags: &'static [Flag], count: usize) -> &'static [Flag] {
+    flags.split_at(flags.len() - count).0
+}
+
+/// Fails if a flag is given together with one of the others.
+fn refuse_with(flags: &Flags, name: &str, others: &[&str]) -> Result<(), Error> {
+    match others.iter().find(|other| flags.is_given(name) && flags.is_given(other)) {
+        Some(other) => {
+            Err(Error::bad_arguments(format!("--{name} and --{other} exclude each other")))
+        }
+        None => Ok(()),
+    }
+}

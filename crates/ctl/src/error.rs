@@ -56,6 +56,11 @@ impl Error {
         Error::with_code(5, text)
     }
 
+    /// A key that must exist is missing, or the reverse: 7. A script can tell this from an outage.
+    pub(crate) fn key_condition(text: impl Into<String>) -> Error {
+        Error::with_code(7, text)
+    }
+
     /// The number or the format of the arguments is wrong: 128.
     pub(crate) fn bad_arguments(text: impl Into<String>) -> Error {
         Error::with_code(128, text)

@@ -33,7 +33,8 @@ pub(crate) const GLOBAL_FLAGS: &[Flag] = &[
         "",
         "form of keys and values: \"text\" for strings in JSON, or \"kubernetes\" to show its \
          objects as YAML",
-    ),
+    )
+    .values(&["text", "kubernetes"]),
     flag("dial-timeout", FlagKind::Duration, "2s", "time that connecting may take"),
     flag(
         "discovery-srv",
@@ -101,5 +102,6 @@ pub(crate) const GLOBAL_FLAGS: &[Flag] = &[
         "log in as name or name:password; asks for a missing password",
     ),
     flag("write-out", FlagKind::Text, "simple", "print as simple, table, json, fields or protobuf")
-        .letter('w'),
+        .letter('w')
+        .values(&["simple", "table", "json", "fields", "protobuf"]),
 ];

@@ -11,6 +11,7 @@
 //! edited and removed.
 
 mod foreign;
+mod map;
 mod reader;
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,7 @@
 //! Files in reading order: `program`, `commands`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
 //! `setup`, `group_guard`, `streams`, `go_number`, `input`, `quoted`, `event_process`,
-//! `waiting_members`, `v2_migration`.
+//! `report`, `suggestions`, `waiting_members`, `v2_migration`.
 
 mod commands;
 mod context;
@@ -34,10 +34,12 @@ mod input;
 mod key_file;
 mod program;
 mod quoted;
+mod report;
 mod settings;
 mod setup;
 mod srv_endpoints;
 mod streams;
+mod suggestions;
 #[cfg(test)]
 mod tests;
 mod v2;
@@ -45,8 +47,11 @@ mod v2_migration;
 mod waiting_members;
 
 pub use program::{own_topics, run, run_as_pintle, run_with, topics};
+pub use report::WRITE_OUT;
 pub use streams::Streams;
+pub use suggestions::{suggest_contexts, suggest_keys};
 pub use v2_migration::{COMMAND as V2_MIGRATION, start as start_v2_migration};
 
 use context::Context;
 use error::Error;
+use report::Report;

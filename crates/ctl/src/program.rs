@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use pintle_cli::program::{Program, Request, Topic};
 use pintle_print::terminal::escape_if_terminal;
 
-use crate::commands::{OWN_PROGRAM, PROGRAM, Run};
+use crate::commands::{Command, KEY_VALUE, OWN_PROGRAM, PROGRAM, Run};
 use crate::{Context, Error, Streams, setup, v2, waiting_members};
 
 /// Runs the program with the arguments after its name.
@@ -23,11 +23,18 @@ pub fn run_as_pintle(name: &str, arguments: &[OsString]) -> ExitCode {
         streams.output = escape_if_terminal(std::io::stdout());
         streams.errors = escape_if_terminal(std::io::stderr());
     }
-    let has_command = |program: &&Program<Run>| {
-        program.root.commands.iter().any(|command| command.name() == name)
+    let variables: Vec<_> = std::env::vars_os().collect();
+    // The v2 API has its own commands for keys.
+    let is_meant = |command: &Command| {
+        command.name() == name && !(command.group == KEY_VALUE && uses_v2(&variables))
     };
+    let has_command = |program: &&Program<Run>| program.root.commands.iter().any(is_meant);
     let program = [&OWN_PROGRAM, &setup::PROGRAM].into_iter().find(has_command).unwrap_or(&PROGRAM);
-    ExitCode::from(run_program(program, true, arguments, std::env::vars_os().collect(), streams))
+    ExitCode::from(run_program(program, true, arguments, variables, streams))
+}
+
+fn uses_v2(variables: &[(OsString, OsString)]) -> bool {
+    variables.iter().any(|(name, value)| name == "ETCDCTL_API" && value == "2")
 }
 
 /// Runs the program with the given environment variables and streams, and returns the exit code.
@@ -47,8 +54,7 @@ pub(crate) fn run_program(
     variables: Vec<(OsString, OsString)>,
     mut streams: Streams,
 ) -> u8 {
-    let uses_v2 = variables.iter().any(|(name, value)| name == "ETCDCTL_API" && value == "2");
-    if uses_v2 && std::ptr::eq(program, &PROGRAM) {
+    if uses_v2(&variables) && std::ptr::eq(program, &PROGRAM) {
         return v2::run(is_pintle, arguments, variables, streams);
     }
     // Without a reader there is nobody to tell that it has gone, so write errors are ignored here.

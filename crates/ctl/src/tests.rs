@@ -54,7 +54,8 @@ fn run_as(
     variables: &[(&str, &str)],
     input: impl AsyncBufRead + Unpin + 'static,
 ) -> (u8, String, String) {
-    let program = if is_pintle && words.starts_with(&["grant"]) { &OWN_PROGRAM } else { &PROGRAM };
+    let is_own = OWN_PROGRAM.root.commands.iter().any(|it| words.starts_with(&[it.name()]));
+    let program = if is_pintle && is_own { &OWN_PROGRAM } else { &PROGRAM };
     let nobody = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let address = nobody.local_addr().expect("the socket is bound").to_string();
     let variables = variables.iter().copied().chain([("ETCDCTL_ENDPOINTS", address.as_str())]);

@@ -3,11 +3,14 @@
 //! The guarantee: arguments that start a member are never taken for a command, and a call that
 //! could mean both a running cluster and the files of a stopped member is refused.
 //!
-//! Files in reading order: `table`, `find`, `help`, `man_page`, `reference`.
+//! Files in reading order: `table`, `find`, `output_flags`, `help`, `completion`, `man_page`,
+//! `reference`.
 
+mod completion;
 mod find;
 mod help;
 mod man_page;
+mod output_flags;
 #[cfg(test)]
 mod reference;
 mod table;
@@ -16,9 +19,10 @@ use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
-use pintle_cli::program::{Arguments, completion};
+use pintle_cli::program::Arguments;
 use pintle_config::options::command_line::{Parsed, parse};
 use pintle_logging::{Level, LogConfig};
+use pintle_server::version;
 
 use self::find::Call;
 use self::table::{Command, Runner};
@@ -32,6 +36,9 @@ const PROGRAM: &str = "pintle";
 pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
     if pintle_cli::program_name().starts_with("etcd") {
         return None;
+    }
+    if arguments.first()? == completion::REQUEST {
+        return Some(completion::answer(&table::commands(), &arguments[1..]));
     }
     let begins_with_flag = find::is_flag(arguments.first()?);
     match begins_with_flag.then(|| parse(arguments)) {
@@ -76,15 +83,22 @@ fn run_call(
     let Some(parsed) = parsed.filter(|_| !topic.is_group) else {
         return Ok(Some(show(&help::of_call(commands, call))));
     };
+    output_flags::check(topic, &parsed.flags)?;
     let word = parsed.text(0).unwrap_or_default().into_owned();
     Ok(match runner {
         Runner::Ctl | Runner::Setup => Some(pintle_ctl::run_as_pintle(topic.path[0], arguments)),
         Runner::Utl => Some(run_utl(&topic.path.join(" "), parsed)),
-        Runner::Completion => {
-            let topics: Vec<_> = commands.iter().map(|it| it.topic.clone()).collect();
-            Some(show(&completion(PROGRAM, &word, &topics, &table::member_flags())))
-        }
+        Runner::Completion => Some(show(completion::script(&word))),
         Runner::ManPage => Some(show(&man_page::text(&word, commands))),
+        Runner::Version if parsed.flags.text("write-out") == "json" => {
+            let json = serde_json::json!({
+                "pintle": version::PINTLE,
+                "etcd": version::ETCD,
+                "git_sha": version::GIT_SHA,
+            });
+            Some(show(&format!("{json}\n")))
+        }
+        Runner::Version => Some(show(&version::text())),
         Runner::Member | Runner::Help | Runner::OwnParser => None,
     })
 }

@@ -140,6 +140,13 @@ impl Object {
         self.raw(name, &string(text))
     }
 
+    /// Adds bytes as a string, or as `{"base64":"..."}` if they are not UTF-8.
+    pub fn text(self, name: &str, bytes: &[u8]) -> Self {
+        let mut out = Vec::new();
+        write_text(bytes, &mut out);
+        self.raw(name, &String::from_utf8_lossy(&out))
+    }
+
     /// Adds a truth value, also if it is false.
     pub fn bool(self, name: &str, value: bool) -> Self {
         self.raw(name, if value { "true" } else { "false" })

@@ -1,10 +1,11 @@
 //! The outputs of `etcdctl history` and `etcdctl undelete`.
 
+use pintle_proto::json::{WriteBytes, write_base64};
 use pintle_proto::mvccpb::KeyValue;
 
 use crate::json::{self, Object};
 use crate::text::{hex_text, quote};
-use crate::{Printable, table};
+use crate::{Printable, kubernetes, table};
 
 /// A version of a key, or its deletion.
 #[derive(Debug, Clone, PartialEq)]
@@ -76,12 +77,31 @@ impl Printable for History {
         lines.collect()
     }
 
+    fn yaml(&self) -> Option<String> {
+        let documents = self.versions.iter().map(|KeyVersion { revision, kv, .. }| match kv {
+            Some(kv) => kubernetes::document(&kv.key, &kv.value, *revision),
+            None => format!("--- # deleted at revision {revision}\n"),
+        });
+        Some(documents.collect())
+    }
+
     fn json(&self, _hex: bool) -> String {
+        self.json_with(write_base64)
+    }
+
+    fn decoded_json(&self, write_bytes: WriteBytes) -> Option<String> {
+        Some(self.json_with(write_bytes))
+    }
+}
+
+impl History {
+    fn json_with(&self, write_bytes: WriteBytes) -> String {
         let versions = self.versions.iter().map(|KeyVersion { revision, kv, time }| {
             let kind = if kv.is_some() { "PUT" } else { "DELETE" };
             let object = Object::new().number("revision", *revision).string("type", kind);
             let object = time.iter().fold(object, |object, time| object.string("time", time));
-            kv.iter().fold(object, |object, kv| object.message("kv", kv)).finish()
+            let kv = kv.as_ref().map(|kv| json::decoded_message(kv, write_bytes));
+            kv.iter().fold(object, |object, kv| object.raw("kv", kv)).finish()
         });
         let object = Object::new().raw("versions", &json::array(versions));
         object.number("compact_revision", self.compact_revision).line()

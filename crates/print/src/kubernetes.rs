@@ -49,6 +49,14 @@ pub fn document(key: &[u8], value: &[u8], revision: i64) -> String {
     format!("--- # {}, revision {revision}\n{}", text::readable(key, &[]), value_yaml(value))
 }
 
+/// Returns the same as a line of JSON.
+pub fn json_line(key: &[u8], value: &[u8], revision: i64) -> String {
+    let mut object = Vec::new();
+    write_json(value, &mut object);
+    let line = json::Object::new().text("key", key).number("mod_revision", revision);
+    line.raw("value", &String::from_utf8_lossy(&object)).line()
+}
+
 /// Appends the [`document`] of a pair.
 pub(crate) fn write_document(kv: &KeyValue, out: &mut Vec<u8>) {
     out.extend_from_slice(document(&kv.key, &kv.value, kv.mod_revision).as_bytes());

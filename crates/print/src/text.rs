@@ -15,7 +15,7 @@ pub use pintle_proto::json::quote;
 
 /// Returns bytes as they are if all their characters can be printed or are in `others`, and quoted
 /// otherwise.
-pub(crate) fn readable(bytes: &[u8], others: &[char]) -> String {
+pub fn readable(bytes: &[u8], others: &[char]) -> String {
     match str::from_utf8(bytes) {
         Ok(text) if text.chars().all(|c| is_printable(c) || others.contains(&c)) => text.to_owned(),
         _ => quote(bytes),

@@ -81,7 +81,8 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             "simple",
             "print as simple, table, json, fields or protobuf",
         )
-        .letter('w'),
+        .letter('w')
+        .values(&["simple", "table", "json", "fields", "protobuf"]),
     ],
     shows_global_flags: true,
     shows_description: false,

@@ -66,6 +66,7 @@ pub(crate) fn print_objects(
     opener: &DbOpener,
     db: &Path,
     prefix: &[u8],
+    format: fn(key: &[u8], value: &[u8], revision: i64) -> String,
     out: &mut dyn Write,
 ) -> Result<(), Error> {
     let image = opener.open_image(db)?;
@@ -79,11 +80,7 @@ pub(crate) fn print_objects(
             if !kv.key.starts_with(prefix) {
                 return Ok(());
             }
-            write!(
-                out,
-                "{}",
-                pintle_print::kubernetes::document(kv.key, kv.value, kv.mod_revision)
-            )?;
+            write!(out, "{}", format(kv.key, kv.value, kv.mod_revision))?;
             // The first possible key after this one.
             next = [kv.key, &[0]].concat();
         }

@@ -2,8 +2,6 @@
 //!
 //! Each script has a table from levels, such as `etcdctl/lease`, to the names that can follow.
 
-use std::collections::BTreeSet;
-
 use super::{HELP, Program, Topic};
 
 /// The shells of [`Program::completion`].
@@ -21,32 +19,21 @@ struct Level {
 impl<R: 'static> Program<R> {
     /// Returns the script for a shell; for bash if it is none of [`SHELLS`].
     pub fn completion(&'static self, shell: &str) -> String {
-        completion(self.root.name(), shell, &self.topics(), &[])
-    }
-}
-
-/// Returns the script of a program with these commands, which are sorted by path. `options` are
-/// the names of further flags, which the program has without a command.
-pub fn completion(program: &str, shell: &str, topics: &[Topic], options: &[&str]) -> String {
-    let level = |same: &[Topic]| {
-        let path = &same[0].path;
-        let commands = topics.iter().filter_map(|it| it.name_below(path));
-        let words = commands.chain(same.iter().flat_map(|it| it.valid_arguments).copied());
-        let flags = same.iter().flat_map(|it| it.flags.iter().chain(it.global_flags));
-        let options = options.iter().copied().filter(|_| path.is_empty());
-        let flags = flags.chain([&HELP]).map(|flag| flag.name).chain(options);
-        let mut names: Vec<_> =
-            words.map(str::to_owned).chain(flags.map(|name| format!("--{name}"))).collect();
-        let mut seen = BTreeSet::new();
-        names.retain(|name| seen.insert(name.clone()));
-        Level { path: same[0].full_name(program).replace(' ', "/"), names: names.join(" ") }
-    };
-    let levels: Vec<_> = topics.chunk_by(|one, other| one.path == other.path).map(level).collect();
-    match shell {
-        "zsh" => zsh(program, &levels),
-        "fish" => fish(program, &levels),
-        "powershell" => powershell(program, &levels),
-        _ => bash(program, &levels),
+        let (program, topics) = (self.root.name(), self.topics());
+        let level = |topic: &Topic| {
+            let commands = topics.iter().filter_map(|it| it.name_below(&topic.path));
+            let words = commands.chain(topic.valid_arguments.iter().copied()).map(str::to_owned);
+            let flags = topic.flags.iter().chain(topic.global_flags).chain([&HELP]);
+            let names: Vec<_> = words.chain(flags.map(|it| format!("--{}", it.name))).collect();
+            Level { path: topic.full_name(program).replace(' ', "/"), names: names.join(" ") }
+        };
+        let levels: Vec<_> = topics.iter().map(level).collect();
+        match shell {
+            "zsh" => zsh(program, &levels),
+            "fish" => fish(program, &levels),
+            "powershell" => powershell(program, &levels),
+            _ => bash(program, &levels),
+        }
     }
 }
 
@@ -77,15 +64,12 @@ fn find_names(program: &str, levels: &[Level]) -> String {
     )
 }
 
-/// `pintle check` takes a directory as well as commands.
 fn bash(program: &str, levels: &[Level]) -> String {
     format!(
         "# bash completion for {program}
 _{program}() {{
     local before=(\"${{COMP_WORDS[@]:1:COMP_CWORD-1}}\")
-{}    local directories=''
-    if [[ $level == pintle/check ]]; then directories=-d; fi
-    COMPREPLY=($(compgen $directories -W \"$names\" -- \"${{COMP_WORDS[COMP_CWORD]}}\"))
+{}    COMPREPLY=($(compgen -W \"$names\" -- \"${{COMP_WORDS[COMP_CWORD]}}\"))
 }}
 complete -o default -F _{program} {program}
 ",

@@ -39,7 +39,11 @@ impl Topic {
                 words.extend(rest.cloned());
                 break;
             }
-            if !is_flag(argument) || argument.len() == 1 {
+            let (word, _) = split_flag(argument);
+            let is_unknown = |name| known().all(|flag| flag.name != name);
+            let is_passed_on =
+                self.passes_flags_on && word.strip_prefix("--").is_some_and(is_unknown);
+            if !is_flag(argument) || argument.len() == 1 || is_passed_on {
                 words.push(argument.clone());
             } else if argument.as_bytes().starts_with(b"--") {
                 parser.parse_long(argument, &mut rest).map_err(UsageError::Invalid)?;

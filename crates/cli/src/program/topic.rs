@@ -24,6 +24,8 @@ pub struct Topic {
     pub examples: Vec<&'static str>,
     /// Whether it only has further commands.
     pub is_group: bool,
+    /// Whether unknown flags with two dashes are words.
+    pub passes_flags_on: bool,
 }
 
 impl Topic {
@@ -66,6 +68,7 @@ impl<R: 'static> Program<R> {
             valid_arguments: command.valid_arguments,
             examples: Vec::new(),
             is_group: command.run.is_none() && !command.commands.is_empty(),
+            passes_flags_on: command.passes_flags_on,
         }
     }
 }

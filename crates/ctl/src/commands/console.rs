@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 
 use super::signals::Signals;
 use super::{Command, MAINTENANCE};
-use crate::{Context, Error};
+use crate::{Context, Error, Report};
 
 /// `console`.
 pub(super) const COMMAND: Command = Command {
@@ -49,9 +49,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let listener = listener
         .map_err(|error| Error::failed(format!("cannot listen on port {port}: {error}")))?;
     let mut signals = Signals::new()?;
-    context
-        .write_line(format_args!("http://{}/console/#token={secret}", listener.local_addr()?))?;
-    context.flush()?;
+    let url = format!("http://{}/console/#token={secret}", listener.local_addr()?);
+    Report { text: format!("{url}\n"), json: serde_json::json!({ "url": url }) }.print(context)?;
     context.write_error_line("Open this URL in a browser. Ctrl-C ends the console.")?;
     tokio::select! {
         never = pintle_console::serve(console, listener) => match never {},

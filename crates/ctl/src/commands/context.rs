@@ -1,12 +1,12 @@
 //! `context`: settings of clusters under a name.
 
 use pintle_cli::FlagKind;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Command, UTILITY};
 use crate::contexts::{Contexts, Settings, is_setting, text_of};
 use crate::global_flags::GLOBAL_FLAGS;
-use crate::{Context, Error};
+use crate::{Context, Error, Report};
 
 /// `context`.
 pub(super) const COMMAND: Command = Command {
@@ -114,21 +114,22 @@ async fn select(context: &mut Context) -> Result<(), Error> {
 
 async fn list(context: &mut Context) -> Result<(), Error> {
     let contexts = Contexts::read(context)?;
+    let mut text = String::new();
     for (name, settings) in &contexts.contexts {
         let mark = if contexts.current.as_ref() == Some(name) { '*' } else { ' ' };
         let address = settings.get("endpoints").or_else(|| settings.get("discovery-srv"));
         let address = address.map(text_of).unwrap_or_default();
-        context.write_line(format!("{mark} {name} {address}").trim_end())?;
+        text += &format!("{}\n", format!("{mark} {name} {address}").trim_end());
     }
-    Ok(())
+    let json = json!({ "current": contexts.current, "contexts": contexts.contexts });
+    Report { text, json }.print(context)
 }
 
 async fn show(context: &mut Context) -> Result<(), Error> {
     let contexts = Contexts::read(context)?;
-    for (flag, value) in contexts.get(&name(context)?)? {
-        context.write_line(format_args!("{flag}: {}", text_of(value)))?;
-    }
-    Ok(())
+    let settings = contexts.get(&name(context)?)?;
+    let lines = settings.iter().map(|(flag, value)| format!("{flag}: {}\n", text_of(value)));
+    Report { text: lines.collect(), json: json!(settings) }.print(context)
 }
 
 async fn delete(context: &mut Context) -> Result<(), Error> {

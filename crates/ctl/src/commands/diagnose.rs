@@ -57,6 +57,9 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 
 /// Asks the members of the cluster at the endpoints.
 pub(super) async fn examine(context: &mut Context, checks: Checks) -> Result<Cluster, Error> {
+    if context.flags().is_given("wal-dir") {
+        return Err(Error::bad_arguments("--wal-dir needs --data-dir"));
+    }
     let connector = context.connector().await?;
     let timeout = context.flags().duration("command-timeout").to_std();
     let mut cluster =

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::alarm::active_alarms;
 use super::{Command, MAINTENANCE};
-use crate::{Context, Error};
+use crate::{Context, Error, Report};
 
 /// `--cluster`.
 pub(super) const CLUSTER: Flag =
@@ -174,11 +174,13 @@ async fn hash_kv(context: &mut Context) -> Result<(), Error> {
 
 async fn probe(context: &mut Context) -> Result<(), Error> {
     let time_limit = context.flags().duration("dial-timeout").to_std();
+    let (mut text, mut states) = (String::new(), Vec::new());
     for endpoint in context.endpoints().await? {
-        context
-            .write_line(port_state(&pintle_client::endpoint_url(&endpoint)?, time_limit).await)?;
+        let state = port_state(&pintle_client::endpoint_url(&endpoint)?, time_limit).await;
+        text += &format!("{state}\n");
+        states.push(serde_json::json!({ "endpoint": endpoint, "state": state }));
     }
-    Ok(())
+    Report { text, json: states.into() }.print(context)
 }
 
 async fn port_state(url: &Url, time_limit: Duration) -> &'static str {

@@ -61,9 +61,6 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let (revision, time) = (flags.uint("rev") as i64, flags.text("to-time").to_owned());
     let has_backup = !flags.text("from-backup").is_empty();
     check_time_flag(context)?;
-    if flags.is_given("run") && !has_backup {
-        return Err(Error::bad_arguments("--run needs --from-backup"));
-    }
     let mut pages = PageReader::default();
     if has_backup {
         let state =

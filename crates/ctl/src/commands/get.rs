@@ -1,67 +1,129 @@
+use std::io::IsTerminal as _;
+
 use bytes::Bytes;
 use pintle_cli::program::Arguments;
-use pintle_cli::{FlagKind, Flags, did_you_mean, flag};
+use pintle_cli::{Flag, FlagKind, Flags, did_you_mean, flag};
+use pintle_client::ClusterClient;
 use pintle_print::Format;
 use pintle_print::kv::Values;
+use pintle_print::text::quote;
 use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use pintle_proto::{key_range, rpc};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Command, KEY_VALUE};
+use super::{Command, KEY_VALUE, refuse_with, without_last};
 use crate::{Context, Error};
+
+const ORDERS: [&str; 2] = ["ASCEND", "DESCEND"];
+const SORT_TARGETS: [&str; 5] = ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"];
+
+const FLAGS: &[Flag] = &[
+    flag(
+        "consistency",
+        FlagKind::Text,
+        "l",
+        "l: confirmed by a quorum; s: from the member alone, possibly outdated",
+    )
+    .values(&["l", "s"]),
+    flag(
+        "count-only",
+        FlagKind::Bool,
+        "",
+        "print the number of keys instead of the keys; needs -w fields",
+    ),
+    flag("from-key", FlagKind::Bool, "", "read <key> and every key that sorts after it"),
+    flag("keys-only", FlagKind::Bool, "", "leave out the values"),
+    flag("limit", FlagKind::Int, "", "return at most this many keys; 0 returns all"),
+    flag("max-create-rev", FlagKind::Int, "", "leave out keys created after this revision"),
+    flag("max-mod-rev", FlagKind::Int, "", "leave out keys last changed after this revision"),
+    flag("min-create-rev", FlagKind::Int, "", "leave out keys created before this revision"),
+    flag("min-mod-rev", FlagKind::Int, "", "leave out keys last changed before this revision"),
+    flag("order", FlagKind::Text, "", "sort direction: ASCEND, unless DESCEND is given")
+        .values(&ORDERS),
+    flag("prefix", FlagKind::Bool, "", "read every key that begins with <key>"),
+    flag("print-value-only", FlagKind::Bool, "", "leave out the keys; applies to -w simple"),
+    flag(
+        "rev",
+        FlagKind::Int,
+        "",
+        "read the keys as they were at this revision; 0 is the current one",
+    ),
+    flag("sort-by", FlagKind::Text, "", "field to sort by: KEY, VALUE, VERSION, CREATE or MODIFY")
+        .values(&SORT_TARGETS),
+    flag("stream", FlagKind::Bool, "", "receive the keys in parts, which suits large ranges"),
+    flag(
+        "raw",
+        FlagKind::Bool,
+        "",
+        "print only the bytes of one value; exit with 7 without the key",
+    ),
+];
 
 /// `get`.
 pub(super) const COMMAND: Command = Command {
     usage: "get [options] <key> [range_end]",
     short: "Reads one key, or all from <key> up to but not including range_end",
     group: KEY_VALUE,
-    flags: &[
-        flag(
-            "consistency",
-            FlagKind::Text,
-            "l",
-            "l: confirmed by a quorum; s: from the member alone, possibly outdated",
-        ),
-        flag(
-            "count-only",
-            FlagKind::Bool,
-            "",
-            "print the number of keys instead of the keys; needs -w fields",
-        ),
-        flag("from-key", FlagKind::Bool, "", "read <key> and every key that sorts after it"),
-        flag("keys-only", FlagKind::Bool, "", "leave out the values"),
-        flag("limit", FlagKind::Int, "", "return at most this many keys; 0 returns all"),
-        flag("max-create-rev", FlagKind::Int, "", "leave out keys created after this revision"),
-        flag("max-mod-rev", FlagKind::Int, "", "leave out keys last changed after this revision"),
-        flag("min-create-rev", FlagKind::Int, "", "leave out keys created before this revision"),
-        flag("min-mod-rev", FlagKind::Int, "", "leave out keys last changed before this revision"),
-        flag("order", FlagKind::Text, "", "sort direction: ASCEND, unless DESCEND is given"),
-        flag("prefix", FlagKind::Bool, "", "read every key that begins with <key>"),
-        flag("print-value-only", FlagKind::Bool, "", "leave out the keys; applies to -w simple"),
-        flag(
-            "rev",
-            FlagKind::Int,
-            "",
-            "read the keys as they were at this revision; 0 is the current one",
-        ),
-        flag(
-            "sort-by",
-            FlagKind::Text,
-            "",
-            "field to sort by: KEY, VALUE, VERSION, CREATE or MODIFY",
-        ),
-        flag("stream", FlagKind::Bool, "", "receive the keys in parts, which suits large ranges"),
-    ],
+    flags: without_last(FLAGS, 1),
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY
 };
+
+/// `get` under the name `pintle`.
+pub(super) const OWN_COMMAND: Command =
+    Command { flags: FLAGS, run: Some(|context| Box::pin(run_own(context))), ..COMMAND };
+
+async fn run_own(context: &mut Context) -> Result<(), Error> {
+    if !context.flags().bool("raw") {
+        return run(context).await;
+    }
+    let others = ["prefix", "from-key", "keys-only", "count-only", "write-out", "hex", "decode"];
+    refuse_with(context.flags(), "raw", &others)?;
+    let request = range_request(context.arguments())?;
+    if !request.range_end.is_empty() {
+        return Err(Error::bad_arguments("--raw prints one value: give one key"));
+    }
+    let client = context.client().await?;
+    let Some(kv) = client.read(&request).await?.kvs.pop() else {
+        suggest_prefix(context, &client, &request).await?;
+        return Err(Error::key_condition(format!("there is no key {}", quote(&request.key))));
+    };
+    context.write(&kv.value)
+}
+
+/// Tells a person who has found nothing whether other keys begin with the key.
+async fn suggest_prefix(
+    context: &mut Context,
+    client: &ClusterClient,
+    request: &RangeRequest,
+) -> Result<(), Error> {
+    if !context.is_pintle || !std::io::stdout().is_terminal() || !request.range_end.is_empty() {
+        return Ok(());
+    }
+    let (key, range_end) = key_range::with_prefix(request.key.clone());
+    let key = key_range::key_after(&key);
+    let below = RangeRequest { key, range_end, count_only: true, ..request.clone() };
+    // The user may lack the permission.
+    let begin = match client.read(&below).await.map_or(0, |reply| reply.count) {
+        0 => return Ok(()),
+        1 => "1 key begins".to_owned(),
+        count => format!("{count} keys begin"),
+    };
+    let key = quote(&request.key);
+    context.write_error_line(format_args!("{begin} with {key}: add --prefix, or use `pintle ls`."))
+}
 
 async fn run(context: &mut Context) -> Result<(), Error> {
     let request = range_request(context.arguments())?;
     let client = context.client().await?;
     if !context.flags().bool("stream") {
-        return print(context, &client.read(&request).await?).await;
+        let reply = client.read(&request).await?;
+        print(context, &reply).await?;
+        if reply.count == 0 {
+            suggest_prefix(context, &client, &request).await?;
+        }
+        return Ok(());
     }
     // The other formats begin with the header, which comes with the last part.
     let prints_parts = context.style().await?.format == Format::Simple;
@@ -178,7 +240,7 @@ fn sorting(flags: &Flags) -> Result<(SortOrder, SortTarget), Error> {
         "DESCEND" => SortOrder::Descend,
         "" => SortOrder::None,
         _ => {
-            let similar = did_you_mean(order, ["ASCEND", "DESCEND"].into_iter());
+            let similar = did_you_mean(order, ORDERS.into_iter());
             return Err(Error::bad_feature(format!("bad sort order {order}{similar}")));
         }
     };
@@ -189,8 +251,7 @@ fn sorting(flags: &Flags) -> Result<(SortOrder, SortTarget), Error> {
         "VALUE" => SortTarget::Value,
         "VERSION" => SortTarget::Version,
         _ => {
-            let targets = ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"];
-            let similar = did_you_mean(target, targets.into_iter());
+            let similar = did_you_mean(target, SORT_TARGETS.into_iter());
             return Err(Error::bad_feature(format!("bad sort target {target}{similar}")));
         }
     };

@@ -22,7 +22,7 @@ use super::Command;
 use super::user::ask_twice;
 use super::words::exactly;
 use crate::setup::shell_word;
-use crate::{Context, Error};
+use crate::{Context, Error, Report};
 
 /// `grant`.
 pub(super) const COMMAND: Command = Command {
@@ -60,16 +60,20 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     check_role(&client, &name, &permission).await?;
     add_user(context, &client, &name).await?;
     let has_more = permit(&client, &name, permission).await?;
-    context.write_line(format_args!(
-        "{name} may {verbs} the keys that begin with {}.",
-        quote(&prefix)
-    ))?;
+    let mut text = format!("{name} may {verbs} the keys that begin with {}.\n", quote(&prefix));
     if has_more {
-        context.write_line(format_args!(
+        text += &format!(
             "It keeps its other rights, which may allow more for these keys too. See them with\n\
-             `pintle user get {name} --detail`, and end one with `pintle role revoke-permission`."
-        ))?;
+             `pintle user get {name} --detail`, and end one with `pintle role revoke-permission`.\n"
+        );
     }
+    let json = serde_json::json!({
+        "user": name,
+        "prefix": String::from_utf8_lossy(&prefix),
+        "read_only": kind == Type::Read,
+        "has_other_rights": has_more,
+    });
+    Report { text, json }.print(context)?;
     if matches!(client.is_auth_enabled().await, Ok(Some(false))) {
         context.write_error_line(
             "Warning: authentication is off, so every client may still do everything. To turn it \

@@ -35,6 +35,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let arguments = context.arguments();
     let key = arguments.bytes(0).filter(|key| !key.is_empty() && arguments.words.len() == 1);
     let key = key.ok_or_else(|| Error::bad_arguments("history needs one argument: the key"))?;
+    check_backup_flags(context)?;
     let (history, _) = read_history(context, key, |_| false).await?;
     if history.compact_revision > 0 {
         context.write_error_line(format_args!(
@@ -104,8 +105,21 @@ pub(super) async fn read_changes(
     })
 }
 
-/// Checks `--to-time`. An empty one must not pass for the newest state.
+/// Refuses the flags about a backup without one.
+fn check_backup_flags(context: &Context) -> Result<(), Error> {
+    let flags = context.flags();
+    let given =
+        [BACKUP_KEY_FLAG.name, BACKUP_RUN_FLAG.name].into_iter().find(|it| flags.is_given(it));
+    match given.filter(|_| flags.text("from-backup").is_empty()) {
+        Some(name) => Err(Error::bad_arguments(format!("--{name} needs --from-backup"))),
+        None => Ok(()),
+    }
+}
+
+/// Checks the flags about a backup and `--to-time`. An empty one must not pass for the newest
+/// state.
 pub(super) fn check_time_flag(context: &Context) -> Result<(), Error> {
+    check_backup_flags(context)?;
     let flags = context.flags();
     let has_backup = !flags.text("from-backup").is_empty();
     match flags.text("to-time") {

@@ -8,7 +8,7 @@ mod batch;
 mod checked_file;
 
 use futures_util::StreamExt as _;
-use pintle_cli::{FlagKind, flag};
+use pintle_cli::{Flag, FlagKind, flag};
 use pintle_client::KeyWriter;
 use pintle_print::Format;
 use pintle_print::json::Object;
@@ -18,9 +18,27 @@ use pintle_print::text::quote;
 use self::batch::{Importer, LeaseRule, Outcome};
 use self::checked_file::{CheckedFile, Selection};
 use super::export::prefix_flag;
-use super::{Command, KEY_VALUE};
+use super::{Command, KEY_VALUE, refuse_with, without_last};
 use crate::key_file::{Encoding, ReadOptions};
 use crate::{Context, Error};
+
+const FLAGS: &[Flag] = &[
+    flag("dest-prefix", FlagKind::Path, "", "replaces --prefix, or the prefix of the export"),
+    flag("dry-run", FlagKind::Bool, "", "only list what would change"),
+    flag(
+        "encoding",
+        FlagKind::Text,
+        "",
+        "of a list that you made: text, base64, or consul if only the values are base64",
+    )
+    .values(&["text", "base64", "consul"]),
+    flag("keep-existing", FlagKind::Bool, "", "keys with another value are no error"),
+    flag("leases", FlagKind::Text, "skip", "keys with a lease: skip, keep (if it exists) or drop")
+        .values(&["skip", "keep", "drop"]),
+    flag("overwrite", FlagKind::Bool, "", "replace keys that exist with another value"),
+    flag("prefix", FlagKind::Path, "", "import only the keys that begin with this"),
+    flag("map", FlagKind::Bool, "", "the file is a map in JSON or YAML; nested maps become paths"),
+];
 
 /// `import`.
 pub(super) const COMMAND: Command = Command {
@@ -30,27 +48,16 @@ pub(super) const COMMAND: Command = Command {
            Keys that exist with another value are listed and stay, unless you use --overwrite.\n\
            After an interruption, run the same command again.",
     group: KEY_VALUE,
-    flags: &[
-        flag("dest-prefix", FlagKind::Path, "", "replaces --prefix, or the prefix of the export"),
-        flag("dry-run", FlagKind::Bool, "", "only list what would change"),
-        flag(
-            "encoding",
-            FlagKind::Text,
-            "",
-            "of a list that you made: text, base64, or consul if only the values are base64",
-        ),
-        flag("keep-existing", FlagKind::Bool, "", "keys with another value are no error"),
-        flag(
-            "leases",
-            FlagKind::Text,
-            "skip",
-            "keys with a lease: skip, keep (if it exists) or drop",
-        ),
-        flag("overwrite", FlagKind::Bool, "", "replace keys that exist with another value"),
-        flag("prefix", FlagKind::Path, "", "import only the keys that begin with this"),
-    ],
+    flags: without_last(FLAGS, 1),
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY
+};
+
+/// `import` under the name `pintle`.
+pub(super) const OWN_COMMAND: Command = Command {
+    short: "Puts the keys of a JSON or YAML map, or of a file of export or consul kv export",
+    flags: FLAGS,
+    ..COMMAND
 };
 
 /// The number of keys with each [`Outcome`].
@@ -66,6 +73,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     if overwrites && keeps_existing {
         return Err(Error::bad_arguments("--overwrite and --keep-existing exclude each other"));
     }
+    refuse_with(flags, "map", &["encoding", "leases"])?;
+    let is_map = context.is_pintle && flags.bool("map");
     let leases = LeaseRule::parse(flags.text("leases"))?;
     let encoding = parse_encoding(flags.text("encoding"))?;
     let is_json = match context.style().await?.format {
@@ -76,7 +85,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let (prefix, dest_prefix) =
         (prefix_flag(context, "prefix")?, prefix_flag(context, "dest-prefix")?);
     let (client, max_request_bytes) = context.client_for_bulk().await?;
-    let options = ReadOptions { encoding, max_request_bytes };
+    let options = ReadOptions { is_map, encoding, max_request_bytes };
     let mut file = CheckedFile::read(&path, options, Selection { prefix, dest_prefix })?;
     file.notes(leases).into_iter().try_for_each(|note| context.write_error_line(note))?;
     let writer = KeyWriter::new(client, is_dry_run);

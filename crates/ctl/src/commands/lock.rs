@@ -5,7 +5,6 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command as Process, ExitStatus, Stdio};
-use std::time::Duration;
 
 use bytes::Bytes;
 use pintle_cli::{Flag, FlagKind, flag};
@@ -13,24 +12,20 @@ use pintle_goformat::os_error_text;
 use pintle_print::text::quote;
 use pintle_proto::etcdserverpb::TxnRequest;
 use pintle_proto::txn;
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
 
 use super::session::{Loss, Session};
 use super::signals::{Signals, signal_name};
 use super::{CONCURRENCY, Command};
-use crate::group_guard::GroupGuard;
+use crate::group_guard::{GroupGuard, end_group};
 use crate::{Context, Error};
 
 /// The time of the lease if `--ttl` is not positive.
 const DEFAULT_TTL: i64 = 60;
 /// The exit code if a signal has ended the command.
 const KILLED: u8 = 255;
-/// The time between SIGTERM and SIGKILL, and the interval of checks for the end in between.
-const KILL_DELAY: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const KILL_ON_LOSS: Flag = flag(
     "kill-on-loss",
@@ -218,20 +213,6 @@ fn forward_signals(group: Pid) -> io::Result<()> {
         });
     }
     Ok(())
-}
-
-/// Ends all processes of a group.
-async fn end_group(group: Pid) {
-    let deadline = Instant::now() + KILL_DELAY;
-    // Signals fail if the group is empty.
-    let _ = kill_process_group(group, Signal::TERM);
-    while test_kill_process_group(group).is_ok() {
-        if Instant::now() >= deadline {
-            let _ = kill_process_group(group, Signal::KILL);
-            return;
-        }
-        sleep(POLL_INTERVAL).await;
-    }
 }
 
 fn exit_result(status: ExitStatus) -> Result<(), Error> {

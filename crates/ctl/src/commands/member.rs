@@ -71,7 +71,8 @@ pub(super) const COMMAND: Command = Command {
                 FlagKind::Text,
                 "l",
                 "l: confirmed by a quorum; s: from the member alone, possibly outdated",
-            )],
+            )
+            .values(&["l", "s"])],
             run: Some(|context| Box::pin(list(context))),
             ..Command::EMPTY
         },

@@ -11,7 +11,8 @@ use crate::{Context, Error};
 
 const ROWS: Flag = flag("rows", FlagKind::Uint(32), "100", "number of prefixes to list; 0 is all");
 const CONSISTENCY: Flag =
-    flag("consistency", FlagKind::Text, "l", "l asks the leader; s works without one");
+    flag("consistency", FlagKind::Text, "l", "l asks the leader; s works without one")
+        .values(&["l", "s"]);
 
 /// `du`.
 pub(super) const DU: Command = Command {

@@ -34,7 +34,8 @@ pub(super) const COMMAND: Command = Command {
         flag("interval", FlagKind::Time, "2s", "time for which the load is measured"),
         flag("once", FlagKind::Bool, "", "print the tables once, also on a terminal"),
         flag("rows", FlagKind::Uint(32), "10", "rows of each table; 0 is all"),
-        flag("sort", FlagKind::Text, "all", "order: all, requests, bytes, watches or time"),
+        flag("sort", FlagKind::Text, "all", "order: all, requests, bytes, watches or time")
+            .values(&["all", "requests", "bytes", "watches", "time"]),
     ],
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

@@ -7,15 +7,18 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use serde::de::DeserializeSeed as _;
 
 use super::foreign::{ConsulKey, EtcdctlReply, List};
-use super::{Encoding, Item, Line, UNKNOWN_ENCODING};
+use super::{Encoding, Item, Line, UNKNOWN_ENCODING, map};
 use crate::input::{RAISE_LIMIT, max_text_bytes};
 
 /// The part of a file in which its first field begins.
 const START_BYTES: u64 = 4096;
+const MAP_ADVICE: &str = ". For a map of keys to values, use `pintle import --map`";
 
 /// The flags that say how a file is read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadOptions {
+    /// `--map`.
+    pub(crate) is_map: bool,
     /// `--encoding`.
     pub(crate) encoding: Option<Encoding>,
     /// The size of the largest request. It limits the text of each key, and not that of the file.
@@ -26,11 +29,14 @@ pub(crate) struct ReadOptions {
 /// be one of `take`, begins with its line.
 pub(crate) fn read(
     file: impl Read,
-    ReadOptions { encoding: given, max_request_bytes }: ReadOptions,
+    ReadOptions { is_map, encoding: given, max_request_bytes }: ReadOptions,
     mut take: impl FnMut(u64, Item) -> Result<(), String>,
 ) -> Result<(), String> {
     // PowerShell writes UTF-16 for `>`.
     let mut file = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(file);
+    if is_map {
+        return map::read(file, take);
+    }
     let mut start = Vec::new();
     file.by_ref()
         .take(START_BYTES)
@@ -49,6 +55,7 @@ pub(crate) fn read(
             .inspect_err(|_| failed_line.set(Some(line.get())))
     };
     let first_field = start.split(|byte| *byte == b'"').nth(1);
+    let mut may_be_map = false;
     let read = match (start.trim_ascii_start().first(), first_field) {
         (None, _) => return Err("the file is empty".to_owned()),
         (Some(b'['), _) => {
@@ -58,12 +65,13 @@ pub(crate) fn read(
         (Some(b'{'), Some(b"header" | b"kvs" | b"count")) => {
             EtcdctlReply { given, take: &mut take }.deserialize(&mut json).and_then(|()| json.end())
         }
-        (Some(b'{'), _) => read_lines(json.into_iter(), given, &mut take),
+        (Some(b'{'), _) => {
+            may_be_map = true;
+            read_lines(json.into_iter(), given, &mut take)
+        }
         _ => {
-            return Err(
-                "line 1: this is not the JSON of `export`, `get -w json` or `consul kv export`"
-                    .to_owned(),
-            );
+            let kinds = "`export`, `get -w json` or `consul kv export`";
+            return Err(format!("line 1: this is not the JSON of {kinds}{MAP_ADVICE}"));
         }
     };
     read.map_err(|error| {
@@ -72,7 +80,9 @@ pub(crate) fn read(
         // The column 0 stands for the line break before it.
         let of_parser =
             (error.line() > 0).then(|| (error.line() - usize::from(error.column() == 0)) as u64);
-        format!("line {}: {text}", failed_line.get().or(of_parser).unwrap_or(line.get()))
+        let has_other_fields = may_be_map && error.is_data() && of_parser.is_some();
+        let advice = if has_other_fields { MAP_ADVICE } else { "" };
+        format!("line {}: {text}{advice}", failed_line.get().or(of_parser).unwrap_or(line.get()))
     })
 }
 

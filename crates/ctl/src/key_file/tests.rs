@@ -13,7 +13,7 @@ fn keys(file: impl AsRef<[u8]>) -> Keys {
 
 fn keys_as(encoding: Option<Encoding>, file: impl Read) -> Keys {
     let mut keys = Vec::new();
-    read(file, ReadOptions { encoding, max_request_bytes: 1000 }, |_, item| {
+    read(file, ReadOptions { is_map: false, encoding, max_request_bytes: 1000 }, |_, item| {
         if let Item::Key(put) = item {
             keys.push((put.key, put.value, put.lease));
         }

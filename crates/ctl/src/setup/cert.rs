@@ -13,13 +13,13 @@ mod settle;
 
 use std::path::Path;
 
-use pintle_cli::{Flag, FlagKind, flag};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::authority::{now_seconds, read_certificate};
 use super::folder::{CLIENT_CA, Folder, PEER_CA};
 use crate::commands::Command;
-use crate::{Context, Error};
+use crate::report::WRITE_OUT;
+use crate::{Context, Error, Report};
 
 /// `cert`.
 pub(super) const COMMAND: Command = Command {
@@ -47,20 +47,6 @@ pub(super) const COMMAND: Command = Command {
     ],
     ..Command::EMPTY
 };
-
-const WRITE_OUT: Flag =
-    flag("write-out", FlagKind::Text, "simple", "print as simple or json").letter('w');
-
-/// Prints the form that [`WRITE_OUT`] selects.
-fn print(context: &mut Context, lines: &str, json: &Value) -> Result<(), Error> {
-    match context.flags().text(WRITE_OUT.name) {
-        "simple" => context.write(lines.as_bytes()),
-        "json" => context.write_line(json),
-        other => {
-            Err(Error::bad_feature(format!("there is no format {other:?}: use simple or json")))
-        }
-    }
-}
 
 /// Checks the number of arguments by a usage line. Returns the folder, and the word after it.
 fn open(context: &Context, usage: &str) -> Result<(Folder, String), Error> {
@@ -97,7 +83,7 @@ fn show_dates(context: &mut Context) -> Result<(), Error> {
             json!({ "path": path.to_string_lossy(), "expires": end, "seconds_left": end - now }),
         );
     }
-    print(context, &lines, &json!({ "certificates": all }))?;
+    Report { text: lines, json: json!({ "certificates": all }) }.print(context)?;
     if folder.register.rotation.is_some() || folder.path.join(rotate::NEXT).exists() {
         let command = format!("pintle cert rotate {}", folder.word());
         context.write_error_line(format_args!("Warning: a rotation is not finished: {command}"))?;

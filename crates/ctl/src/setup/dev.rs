@@ -1,39 +1,54 @@
-//! `dev`: a cluster on loopback for trying things.
+//! `dev`: a cluster on loopback for trying things and for tests.
 //!
-//! The guarantee: no member outlives the command, and its end by a signal other than SIGKILL leaves
-//! no temporary file.
+//! The guarantee: neither a member, nor the command after `--`, nor a temporary file outlives
+//! `dev`, however it ends. Neither do the children of the command, unless `dev` runs in the
+//! foreground of a terminal, whose keys reach them.
+//!
+//! Files in reading order: this one, `ports`, `directory`, `member`, `signals`, `person`,
+//! `user_command`.
 
+mod directory;
 mod member;
+mod person;
+mod ports;
+mod signals;
+mod user_command;
 
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use pintle_cli::{FlagKind, flag};
-use tokio::signal::unix::{SignalKind, signal};
+use signal_hook::consts::SIGINT;
 use tokio::time::sleep;
 
-use super::{at, files};
 use crate::commands::Command;
-use crate::commands::signals::Signals;
-use crate::contexts::Contexts;
+use crate::report::WRITE_OUT;
 use crate::{Context, Error};
+use directory::Directory;
 use member::Member;
+use ports::Ports;
+use signals::Signals;
 
 const DEFAULT_ADDRESS: &str = "127.0.0.1:2379";
 const MAX_MEMBERS: u64 = 7;
+/// The interval of checks whether a member has started or stopped, and whether it still runs.
+const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `dev`.
 pub(super) const COMMAND: Command = Command {
-    usage: "dev [options]",
-    short: "Runs a cluster on this machine for trying things, until Ctrl-C",
+    usage: "dev [options] [options of a member] [-- command]",
+    short: "Runs a cluster on this machine for trying things, or for one command",
+    long: "Runs a cluster on this machine until Ctrl-C. Options such as --enable-v2 go to its \
+           members.\nWith a command, it takes free ports, runs the command with ETCDCTL_ENDPOINTS \
+           and PINTLE_LEADER_PID\nset, and ends with its exit code.",
     flags: &[
         flag(
             "address",
             FlagKind::Text,
             DEFAULT_ADDRESS,
-            "loopback address; the members take two ports each from there on",
+            "loopback address; the members take two ports each from there on, or free ones for 0",
         ),
         flag(
             "data-dir",
@@ -42,153 +57,79 @@ pub(super) const COMMAND: Command = Command {
             "directory that keeps the data; by default it is temporary",
         ),
         flag("members", FlagKind::Uint(16), "1", "number of members"),
+        WRITE_OUT,
     ],
+    passes_flags_on: true,
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY
 };
 
 async fn run(context: &mut Context) -> Result<(), Error> {
-    let addresses = free_addresses(context)?;
-    let (mut signals, mut hangup) = (Signals::new()?, signal(SignalKind::hangup())?);
-    let given = PathBuf::from(context.flags().path("data-dir"));
-    let temporary =
-        given.as_os_str().is_empty().then(|| tempfile::TempDir::with_prefix("pintle-dev-"));
-    let temporary = temporary.transpose().map_err(at(&std::env::temp_dir()))?;
-    let dir = temporary.as_ref().map_or(given.as_path(), tempfile::TempDir::path);
-    claim_directory(dir, &addresses)?;
-    let mut members = Member::all(dir, &addresses);
-    let result = tokio::select! {
-        result = serve(context, &mut members, dir, temporary.is_some()) => result,
-        _ = signals.next() => Ok(()),
-        _ = hangup.recv() => Ok(()),
-    };
-    futures_util::future::join_all(members.iter_mut().map(Member::stop)).await;
+    let mut signals = Signals::new()?;
+    let result = run_cluster(context, &mut signals).await;
+    // A shell leaves a loop only if its program has died of Ctrl-C.
+    if signals.has_ctrl_c() && result.as_ref().is_err_and(|it| i32::from(it.code) == 128 + SIGINT) {
+        signal_hook::low_level::emulate_default_handler(SIGINT)?;
+    }
     result
 }
 
-/// Returns the client and peer address of each member.
-fn free_addresses(context: &Context) -> Result<Vec<[SocketAddr; 2]>, Error> {
-    let (count, text) = (context.flags().uint("members"), context.flags().text("address"));
-    if !context.arguments().words.is_empty() {
-        return Err(Error::bad_arguments(
-            "dev takes only flags, such as --members 3 or --data-dir demo",
-        ));
-    }
+async fn run_cluster(context: &mut Context, signals: &mut Signals) -> Result<(), Error> {
+    let arguments = context.arguments().clone();
+    let (flags, words) = (&arguments.flags, &arguments.words);
+    let (options, command) = words.split_at(arguments.words_before_dashes.unwrap_or(words.len()));
+    member::check_options(options)?;
+    let count = flags.uint("members");
     if !(1..=MAX_MEMBERS).contains(&count) {
         return Err(Error::bad_arguments(format!("--members must be from 1 to {MAX_MEMBERS}")));
     }
-    let bad = || {
-        Error::bad_arguments(format!(
-            "--address {text:?} is no loopback address like 127.0.0.1:3379"
-        ))
-    };
-    let first = text.replace("localhost", "127.0.0.1").parse::<SocketAddr>().ok();
-    let first =
-        first.filter(|first| first.ip().is_loopback() && first.port() > 0).ok_or_else(bad)?;
-    let free = |offset| {
-        let address =
-            SocketAddr::new(first.ip(), first.port().checked_add(offset).ok_or_else(bad)?);
-        std::net::TcpListener::bind(address).map(|_| address).map_err(|error| {
-            let cause = pintle_goformat::os_error_text(&error);
-            let remedy = "Stop the program that has the port, or choose another one with --address";
-            Error::failed(format!("cannot listen on {address}: {cause}. {remedy}"))
-        })
-    };
-    (0..count as u16).map(|number| Ok([free(2 * number)?, free(2 * number + 1)?])).collect()
-}
-
-/// Records the flags in a new directory. Those of a used one must not change.
-fn claim_directory(dir: &Path, addresses: &[[SocketAddr; 2]]) -> Result<(), Error> {
-    let flags = format!("--members {} --address {}\n", addresses.len(), addresses[0][0]);
-    let path = dir.join("dev-flags");
-    let problem = match std::fs::read_to_string(&path) {
-        Ok(former) if former == flags => return Ok(()),
-        Ok(former) => format!("has a cluster that needs {}", former.trim()),
-        Err(_) if dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) => {
-            "has other files: name a new directory".to_owned()
+    let has_command = arguments.words_before_dashes.is_some();
+    if has_command && command.is_empty() {
+        return Err(Error::bad_arguments("a command must follow --, as in: pintle dev -- pytest"));
+    }
+    if has_command && flags.is_given(WRITE_OUT.name) {
+        return Err(Error::bad_arguments("with a command, dev prints nothing: leave out -w"));
+    }
+    let takes_free_ports = has_command && !flags.is_given("address");
+    let address = if takes_free_ports { "127.0.0.1:0" } else { flags.text("address") };
+    let ports = Ports::reserve(address, count as u16)?;
+    let dir = Directory::claim(Path::new(flags.path("data-dir")), &ports)?;
+    let mut members = Member::all(&dir, &ports, options);
+    let result = if has_command {
+        let started = tokio::select! {
+            started = start(&mut members) => started,
+            signal = signals.next() => Err(Error::with_code(128 + signal.number as u8, "")),
+        };
+        match started {
+            Ok(leader) => user_command::run(context, command, &mut members, leader, signals).await,
+            Err(error) => Err(error),
         }
-        Err(_) => return files::write(&path, &flags),
+    } else {
+        let serve = async {
+            start(&mut members).await?;
+            person::serve(context, &mut members, &dir).await
+        };
+        tokio::select! { result = serve => result, _ = signals.next() => Ok(()) }
     };
-    Err(Error::failed(format!("{} {problem}", dir.display())))
+    join_all(members.iter_mut().map(Member::stop)).await;
+    result
 }
 
-async fn serve(
-    context: &mut Context,
-    members: &mut [Member],
-    dir: &Path,
-    is_temporary: bool,
-) -> Result<(), Error> {
+/// Starts the members, and waits until all serve. Returns the process id of the leader.
+async fn start(members: &mut [Member<'_>]) -> Result<Option<u32>, Error> {
     members.iter_mut().try_for_each(Member::start)?;
+    let mut leader = None;
     for at in 0..members.len() {
-        while !members[at].answers().await {
+        let leads = loop {
+            let answer = members[at].ask_if_leader().await;
+            // The answer may be that of another program, which has taken the port first.
             members.iter_mut().try_for_each(Member::check_running)?;
-            sleep(POLL_INTERVAL).await;
-        }
+            match answer {
+                Some(leads) => break leads,
+                None => sleep(SHORT_INTERVAL).await,
+            }
+        };
+        leader = leader.or(members[at].pid().filter(|_| leads));
     }
-    greet(context, members, dir, is_temporary)?;
-    // A job in the background would be suspended if it read from its terminal.
-    let foreground = rustix::termios::tcgetpgrp(std::io::stdin()).ok();
-    let mut reads =
-        members.len() > 1 && foreground.is_none_or(|group| group == rustix::process::getpgrp());
-    loop {
-        tokio::select! {
-            line = context.read_line(), if reads => match line.unwrap_or_default().as_slice() {
-                [] => reads = false,
-                line => {
-                    let answer = run_line(members, &String::from_utf8_lossy(line)).await?;
-                    context.write_line(answer)?;
-                }
-            },
-            () = sleep(POLL_INTERVAL) => {}
-        }
-        match members.iter_mut().try_for_each(Member::check_running) {
-            Err(error) if members.len() > 1 => context.write_line(error)?,
-            result => result?,
-        }
-    }
-}
-
-async fn run_line(members: &mut [Member], line: &str) -> Result<String, Error> {
-    let (verb, name) = line.trim().split_once(' ').unwrap_or_default();
-    match (verb, members.iter_mut().find(|member| member.name == name.trim())) {
-        ("stop", Some(member)) => {
-            member.stop().await;
-            Ok(format!("{name} is stopped."))
-        }
-        ("start", Some(member)) => member.start().map(|()| format!("{name} is started.")),
-        _ => Ok("Type \"stop m2\" or \"start m2\" here, and other commands in another terminal."
-            .to_owned()),
-    }
-}
-
-fn greet(
-    context: &mut Context,
-    members: &[Member],
-    dir: &Path,
-    is_temporary: bool,
-) -> Result<(), Error> {
-    let first = members[0].address;
-    let all: Vec<_> = members.iter().map(|member| member.address.to_string()).collect();
-    let export = format!("  export ETCDCTL_ENDPOINTS={}\n", all.join(","));
-    let has_other_default = first.to_string() != DEFAULT_ADDRESS
-        || context.variable("ETCDCTL_ENDPOINTS").is_some()
-        || Contexts::read(context).is_ok_and(|contexts| contexts.current.is_some());
-    let mut text = format!(
-        "pintle runs on {first}, without encryption or passwords.\n\
-         Its console is at http://{first}/console\n\n\
-         Try this in another terminal:\n{}  pintle put color blue\n  pintle get color\n  \
-         pintle status\n\n",
-        if has_other_default { &export } else { "" }
-    );
-    if members.len() > 1 {
-        text += "Type \"stop m2\" here to stop a member, and \"start m2\" to start it again.\n";
-    }
-    if members.len() > 1 && !has_other_default {
-        text += &format!("Before you stop m1, tell your commands about the others:\n{export}\n");
-    }
-    let ending = match is_temporary {
-        true => "They are temporary: Ctrl-C stops pintle and deletes them. --data-dir keeps them.",
-        false => "Ctrl-C stops pintle, and keeps them.",
-    };
-    context.write_line(format_args!("{text}Data and logs are in {}.\n{ending}", dir.display()))
+    Ok(leader)
 }

@@ -9,7 +9,8 @@ use super::register::{Holder, Kind};
 use super::{own_contexts, random_hex, shell_word, steps};
 use crate::commands::Command;
 use crate::contexts::Contexts;
-use crate::{Context, Error};
+use crate::report::WRITE_OUT;
+use crate::{Context, Error, Report};
 
 /// `init`.
 pub(super) const COMMAND: Command = Command {
@@ -19,6 +20,7 @@ pub(super) const COMMAND: Command = Command {
            prints the next steps.\nName three or five members, each with the IP address or name \
            of its host.\nIt contacts no host and overwrites nothing. It also stores a context \
            with the name of the directory.",
+    flags: &[WRITE_OUT],
     run: Some(|context| Box::pin(async { run(context) })),
     ..Command::EMPTY
 };
@@ -51,7 +53,9 @@ fn run(context: &mut Context) -> Result<(), Error> {
         write(&hidden.join("README.txt"), &steps)?;
         contexts.write()
     })?;
-    context.write(steps.as_bytes())?;
+    let names = Vec::from_iter(hosts.iter().map(|host| &host.name));
+    let json = serde_json::json!({ "context": name, "hosts": names, "next_steps": steps });
+    Report { text: steps, json }.print(context)?;
     if had_context {
         context.write_error_line(
             "Warning: there was such a folder before, and the new one is for a new cluster. If the \

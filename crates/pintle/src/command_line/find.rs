@@ -17,7 +17,7 @@ const SYNONYMS: [(&[&str], &str); 6] = [
     (&["start", "serve", "server", "run", "agent"], "--data-dir DIR"),
     (&["set"], "put"),
     (&["rm", "delete", "remove"], "del"),
-    (&["ls", "list", "keys"], "get --prefix '' --keys-only"),
+    (&["list", "keys"], "ls"),
     (&["health"], "diagnose"),
     (&["restore"], "snapshot restore"),
 ];
@@ -51,6 +51,12 @@ impl<'a> Call<'a> {
         let flag = self.rest.first().and_then(|first| find_flag(&self.commands, first));
         self.word.is_some()
             && flag.is_some_and(|flag| pintle_config::options::find(flag.name).is_none())
+    }
+
+    /// Returns whether the last argument is a flag that lacks its value.
+    pub(super) fn awaits_value(&self) -> bool {
+        let last = self.rest.last().filter(|last| is_flag(last) && *last != "--");
+        last.is_some_and(|flag| takes_next(&self.commands, flag))
     }
 
     /// Returns the command that is meant, or a group if there is only its name.
@@ -120,7 +126,7 @@ impl<'a> Call<'a> {
     }
 }
 
-fn names_below(all: &[Command], path: &[&str]) -> impl Iterator<Item = &'static str> {
+pub(super) fn names_below(all: &[Command], path: &[&str]) -> impl Iterator<Item = &'static str> {
     all.iter().filter_map(move |it| it.topic.name_below(path))
 }
 
@@ -128,7 +134,7 @@ pub(super) fn is_flag(argument: &OsStr) -> bool {
     argument.as_encoded_bytes().starts_with(b"-")
 }
 
-fn find_flag(commands: &[&Command], argument: &OsStr) -> Option<&'static Flag> {
+pub(super) fn find_flag(commands: &[&Command], argument: &OsStr) -> Option<&'static Flag> {
     let (given, _) = split_flag(argument);
     let mut flags =
         commands.iter().flat_map(|it| it.topic.flags.iter().chain(it.topic.global_flags));
@@ -146,14 +152,19 @@ fn first_word(commands: &[&Command], arguments: &[OsString]) -> Option<usize> {
         if !is_flag(argument) {
             return Some(at);
         }
-        let (name, value) = split_flag(argument);
-        let has_value = value.is_some() || (!name.starts_with("--") && name.len() > 2);
-        let is_switch = find_flag(commands, argument).is_some_and(|it| it.kind == FlagKind::Bool);
-        let option = pintle_config::options::find(name.trim_start_matches('-'));
-        let is_of_member = option.is_some_and(|row| row.kind == ValueKind::Bool);
-        if !has_value && !is_switch && !is_of_member {
+        if takes_next(commands, argument) {
             rest.next();
         }
     }
     None
+}
+
+/// Returns whether the next argument is the value of this flag.
+fn takes_next(commands: &[&Command], flag: &OsStr) -> bool {
+    let (name, value) = split_flag(flag);
+    let has_value = value.is_some() || (!name.starts_with("--") && name.len() > 2);
+    let is_switch = find_flag(commands, flag).is_some_and(|it| it.kind == FlagKind::Bool);
+    let option = pintle_config::options::find(name.trim_start_matches('-'));
+    let is_of_member = option.is_some_and(|row| row.kind == ValueKind::Bool);
+    !has_value && !is_switch && !is_of_member
 }

@@ -5,9 +5,9 @@ use std::ffi::OsString;
 use pintle_cli::program::{Topic, example_lines, flag_lines};
 use pintle_config::options::help::{flag_list, flags_about};
 
-use super::PROGRAM;
 use super::find::Call;
 use super::table::{Command, Runner, TASKS};
+use super::{PROGRAM, output_flags};
 
 /// The flags of all commands that the help of each one lists.
 const COMMON_FLAGS: [&str; 4] = ["endpoints", "user", "write-out", "timeout"];
@@ -107,6 +107,9 @@ fn of_command(Command { runner, topic }: &Command) -> String {
     let lists = [("Flags", flag_lines(topic.flags.iter())), ("Common flags", flag_lines(common))];
     for (title, lines) in lists.iter().filter(|(_, lines)| !lines.is_empty()) {
         text += &format!("\n{title}:\n{lines}");
+    }
+    if let Some(formats) = output_flags::formats_of(topic) {
+        text = text.replace("simple, table, json, fields or protobuf", &formats.all.join(" or "));
     }
     match runner {
         Runner::Ctl => with_own_name(&text) + "See \"pintle options\" for TLS and time limits.\n",

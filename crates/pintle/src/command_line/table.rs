@@ -16,6 +16,7 @@ pub(super) enum Runner {
     Help,
     Completion,
     ManPage,
+    Version,
     /// The command also exists under the name `etcd`, and reads its arguments itself.
     OwnParser,
 }
@@ -32,8 +33,8 @@ pub(super) const TASKS: [(&str, &[&str], &[&str]); 8] = [
     ("Set up a cluster", &["dev", "init", "cert", "grant"], &[]),
     (
         "Keys",
-        &["get", "put", "del", "watch", "lease"],
-        &["lock", "txn", "elect", "export", "import"],
+        &["get", "put", "del", "ls", "watch"],
+        &["edit", "lease", "lock", "txn", "elect", "export", "import"],
     ),
     (
         "Look at a cluster",
@@ -73,7 +74,7 @@ each member a directory or a bucket: pintle --backup-url file:///var/backups/etc
 /// Returns the program itself and all commands, sorted by path. If `ctl` and `utl` both have a
 /// path, that of `ctl` is first.
 pub(super) fn commands() -> Vec<Command> {
-    let (of_ctl, of_utl) = (pintle_ctl::topics(), pintle_utl::topics());
+    let (mut of_ctl, of_utl) = (pintle_ctl::topics(), pintle_utl::topics());
     let short = "A replicated key-value store that is compatible with etcd";
     let root = Topic { short, long: short, examples: EXAMPLES.into(), ..of_ctl[0].clone() };
     let mut commands = vec![Command { runner: Runner::Member, topic: root }];
@@ -81,7 +82,8 @@ pub(super) fn commands() -> Vec<Command> {
     commands.extend(services());
     let replaced: Vec<_> = commands.iter().map(|it| it.topic.path.clone()).collect();
     let [own, setup] = pintle_ctl::own_topics();
-    let of_ctl = [of_ctl, own].concat();
+    of_ctl.retain(|topic| own.iter().all(|own| own.path != topic.path));
+    of_ctl.extend(own);
     for (runner, topics) in [(Runner::Ctl, of_ctl), (Runner::Setup, setup), (Runner::Utl, of_utl)] {
         let topics = topics.into_iter().filter(|topic| !replaced.contains(&topic.path));
         commands.extend(topics.map(|topic| Command { runner, topic }));
@@ -116,7 +118,8 @@ fn own(
     };
     let (path, examples) = (vec![name], examples.lines().collect());
     let topic = Topic { path, arguments, short, long: short, examples, ..Topic::default() };
-    Command { runner, topic: Topic { valid_arguments, ..topic } }
+    let flags: &[_] = if runner == Runner::Version { &[pintle_ctl::WRITE_OUT] } else { &[] };
+    Command { runner, topic: Topic { valid_arguments, flags, ..topic } }
 }
 
 fn own_commands() -> [Command; 7] {
@@ -130,7 +133,7 @@ fn own_commands() -> [Command; 7] {
         own(
             Runner::Completion,
             "completion <bash|zsh|fish|powershell>",
-            "Prints a script with which a shell completes commands and flags",
+            "Prints a script with which a shell completes commands, flags, contexts and keys",
             "source <(pintle completion bash)  # in ~/.bashrc\n\
              source <(pintle completion zsh)  # in ~/.zshrc, after compinit\n\
              pintle completion fish > ~/.config/fish/completions/pintle.fish",
@@ -141,7 +144,7 @@ fn own_commands() -> [Command; 7] {
             "Prints the source of a man page",
             "pintle man-page pintle | man -l -",
         ),
-        own(Runner::OwnParser, "version", "Shows the version", "pintle version"),
+        own(Runner::Version, "version", "Shows the version", "pintle version"),
         own(
             Runner::OwnParser,
             "install-links <dir>",

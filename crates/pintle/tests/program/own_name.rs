@@ -1,8 +1,8 @@
 //! The command line under the name `pintle`, and the lines of a member on a terminal.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
-use std::os::unix::process::CommandExt as _;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command};
 
 use pintle_testkit::{TempDir, free_port};
@@ -148,18 +148,54 @@ fn help_completion_and_man_page_have_the_commands_of_both_tools() {
     assert!(!ok("help options backup", "--backup-retention '7d'").contains("--cert-file"));
     ok("man-page pintle", "\n.SS \\&pintle backup restore <url>");
     std::fs::create_dir(dir.join("demo")).unwrap();
-    let script = ok("completion bash", "");
+    let (script, program) = (ok("completion bash", ""), env!("CARGO_BIN_EXE_pintle"));
     for (words, expected) in [
         ("snapshot s", "save status"),
         ("--name=a --data-d", "--data-dir"),
         ("--data-dir d", "[]"),
         ("check d", "demo"),
     ] {
-        let ask =
-            format!("COMP_WORDS=(pintle {words}) COMP_CWORD=2; _pintle; echo [${{COMPREPLY[*]}}]");
+        let ask = format!(
+            "COMP_WORDS=({program} {words}) COMP_CWORD=2; _pintle; echo [${{COMPREPLY[*]}}]"
+        );
         std::fs::write(dir.join("ask"), format!("{script}{ask}")).unwrap();
         expect(Command::new("bash").current_dir(dir.path()).arg("ask"), 0, expected);
     }
+}
+
+#[test]
+fn only_a_terminal_gets_the_hint_at_a_prefix() {
+    let dir = TempDir::new("hint");
+    let member = Member::start(&dir, "pintle", "");
+    let call = |line: &str| command(&dir, &format!("{line} {}", member.flags));
+    expect(&mut call("put config/a 1"), 0, "OK");
+    assert_eq!(expect(&mut call("get config/"), 0, ""), "");
+    for (line, has_hint) in
+        [("get config/", true), ("get other/", false), ("ctl get config/", false)]
+    {
+        let (_terminal, device) = open_terminal();
+        let errors = expect(call(line).stdout(device), 0, "");
+        assert_eq!(
+            errors.contains("1 key begins with \"config/\": add --prefix"),
+            has_hint,
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn ctrl_c_reaches_the_command_of_dev_and_then_ends_dev_as_a_signal() {
+    let dir = TempDir::new("ctrl-c");
+    let (mut terminal, device) = open_terminal();
+    let mut dev = Command::new("setsid");
+    dev.args(["--ctty", env!("CARGO_BIN_EXE_pintle"), "dev", "--", "sh", "-c"]);
+    dev.arg("read -r line </dev/tty; echo \"got $line\"; exec sleep 90").env("TMPDIR", dir.path());
+    let mut dev = dev.stdout(device.try_clone().unwrap()).stdin(device).spawn().unwrap();
+    terminal.get_mut().write_all(b"typed\n").unwrap();
+    assert!(terminal.by_ref().lines().any(|line| line.unwrap().contains("got typed")));
+    terminal.get_mut().write_all(b"\x03").unwrap();
+    assert_eq!(dev.wait().unwrap().signal(), Some(2));
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 #[test]

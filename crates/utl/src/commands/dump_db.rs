@@ -1,6 +1,7 @@
 use std::path::{Path, PathBuf};
 
 use pintle_cli::{FlagKind, flag};
+use pintle_print::Format;
 
 use super::{Command, Context, Failure, print_lines};
 use crate::dump_db;
@@ -87,7 +88,13 @@ fn kubernetes(context: &mut Context<'_>) -> Result<(), Failure> {
     let [path, prefix] = words(context, ["data dir or db file", "key prefix"])?;
     let db = find_db(context, &path)?;
     let prefix = prefix.as_os_str().as_encoded_bytes();
-    print_lines(context.output, |out| dump_db::print_objects(&context.opener, &db, prefix, out))
+    let format = match context.style()?.format {
+        Format::Json => pintle_print::kubernetes::json_line,
+        _ => pintle_print::kubernetes::document,
+    };
+    print_lines(context.output, |out| {
+        dump_db::print_objects(&context.opener, &db, prefix, format, out)
+    })
 }
 
 fn hash(context: &mut Context<'_>) -> Result<(), Failure> {

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use pintle_print::kubernetes::document;
+
 use super::{find_db, hash_db, iterate_bucket, list_buckets, print_objects, scan_keys};
 use crate::Error;
 use crate::fixture::Fixture;
@@ -42,9 +44,9 @@ fn prints_records_in_reverse_order() {
     let meta = print("meta", 0, true);
     assert_eq!(meta[0], r#"key="term", value=2"#);
     assert_eq!(meta[2], r#"key="scheduledCompactRev", value={5 0}"#);
-    let current = lines(|out| print_objects(&opener, db, b"k9", out));
+    let current = lines(|out| print_objects(&opener, db, b"k9", document, out));
     assert_eq!(current, ["--- # k9, revision 9", "x"]);
-    assert_eq!(lines(|out| print_objects(&opener, db, b"l", out)), [""; 0]);
+    assert_eq!(lines(|out| print_objects(&opener, db, b"l", document, out)), [""; 0]);
     let error = iterate_bucket(&opener, db, "nope", (0, false), &mut Vec::new());
     assert_eq!(error.expect_err("it does not exist").to_string(), "there is no bucket \"nope\"");
     assert_eq!(fixture.disk.changes(), changes);

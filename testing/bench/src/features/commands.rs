@@ -99,6 +99,7 @@ pub(super) fn own(trial: &mut Trial) -> anyhow::Result<()> {
         ("top --interval=100ms", Constant),
         ("diagnose", Linear),
         ("du", Linear),
+        ("ls app/", Linear),
         ("history app/0000/01", Constant),
         ("get app/ --prefix -w table", Linear),
         ("get app/ --prefix -w json --decode=text", Linear),

@@ -127,6 +127,7 @@ fn a_context_serves_its_own_endpoints_and_no_others() {
         sed "s|/etc/etcd|prod/hosts/a|; s|/var/lib/||" prod/hosts/a/etcd.conf.yml >config
         pintle --config-file config 2>log &
         await pintle --endpoints https://$HOST:2379 put color red
+        refuses 'would lock out' pintle cert settle prod --enable-auth
         pintle member update a --peer-urls https://$HOST:2380
         refuses '0 members have the name' pintle member remove nobody
         refuses 'would stop without a' pintle cert revoke prod a
@@ -207,7 +208,7 @@ fn a_command_under_a_lock_does_not_outlive_a_kill_of_pintle() {
         r#"dev; mkfifo pipe
         pintle lock --kill-on-loss l -- sh -c 'trap "" TERM; echo $$; sleep 90; echo late' >pipe &
         exec <pipe; read -r group
-        has_guard() { grep -qsaP "guard\x00$group\x00" /proc/[0-9]*/cmdline; }
+        has_guard() { grep -qsaP "guard\x00-$group\x00" /proc/[0-9]*/cmdline; }
         await has_guard
         kill -9 $!; [[ -z $(cat) ]]"#,
     );

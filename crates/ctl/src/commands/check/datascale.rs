@@ -23,7 +23,8 @@ pub(super) const COMMAND: Command = Command {
     flags: &[
         AUTO_COMPACT,
         AUTO_DEFRAG,
-        flag("load", FlagKind::Text, "s", "number of test keys, in rising order: s, m, l or xl"),
+        flag("load", FlagKind::Text, "s", "number of test keys, in rising order: s, m, l or xl")
+            .values(&["s", "m", "l", "xl"]),
         flag(
             "prefix",
             FlagKind::Text,

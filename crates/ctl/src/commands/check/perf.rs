@@ -27,7 +27,8 @@ pub(super) const COMMAND: Command = Command {
             FlagKind::Text,
             "s",
             "number of clients and rate of writes, in rising order: s, m, l or xl",
-        ),
+        )
+        .values(&["s", "m", "l", "xl"]),
         flag(
             "prefix",
             FlagKind::Text,

@@ -131,7 +131,8 @@ impl CheckedFile {
         let keys = hashes.len() as u64;
         let repeated: u64 = occurrences.values().map(|count| count - 1).sum();
         if keys == 0 && unselected > 0 {
-            return Err(format!("none of its {unselected} keys begins with --prefix"));
+            let advice = "to put them under a prefix, use --dest-prefix";
+            return Err(format!("none of its {unselected} keys begins with --prefix; {advice}"));
         }
         if keys > 0 && without_value == keys + repeated + unselected {
             return Err(NO_VALUES.to_owned());
@@ -212,7 +213,8 @@ mod tests {
     use crate::key_file::Encoding;
 
     fn check(text: &str, encoding: Encoding) -> Result<CheckedFile, String> {
-        let options = ReadOptions { encoding: Some(encoding), max_request_bytes: 100 };
+        let options =
+            ReadOptions { is_map: false, encoding: Some(encoding), max_request_bytes: 100 };
         CheckedFile::check(text.as_bytes(), options, &Selection { prefix: None, dest_prefix: None })
     }
 

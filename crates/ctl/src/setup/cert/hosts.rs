@@ -5,12 +5,13 @@ use pintle_diagnose::Cluster;
 use pintle_proto::etcdserverpb::Member;
 use serde_json::json;
 
-use super::{WRITE_OUT, open, print};
+use super::open;
 use crate::commands::Command;
+use crate::report::WRITE_OUT;
 use crate::setup::host::Host;
 use crate::setup::retired::Retired;
 use crate::setup::{cluster, host_plan, own_contexts, steps, survey};
-use crate::{Context, Error};
+use crate::{Context, Error, Report};
 
 pub(super) const COMMAND: Command = Command {
     usage: "hosts <dir>",
@@ -65,7 +66,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let variables = serde_json::Map::from_iter(variables);
     let json =
         json!({ "hosts": listed, "retired": retired, "variables": variables, "changes": changes });
-    print(context, &lines, &json)
+    Report { text: lines, json }.print(context)
 }
 
 fn serves(state: &Cluster, host: &Host) -> bool {

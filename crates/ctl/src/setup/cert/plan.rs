@@ -7,8 +7,9 @@ use pintle_cli::{FlagKind, flag};
 use pintle_print::finding::Finding;
 use serde_json::json;
 
-use super::{WRITE_OUT, open, print};
+use super::open;
 use crate::commands::Command;
+use crate::report::WRITE_OUT;
 use crate::setup::files::{Files, read_all, text_of};
 use crate::setup::folder::{CONFIG, Folder, REVOCATION_LIST};
 use crate::setup::host::Host;
@@ -16,7 +17,7 @@ use crate::setup::host_plan::{self, HostPlan, Wanted};
 use crate::setup::retired::Retired;
 use crate::setup::survey::Survey;
 use crate::setup::{cluster, config_file};
-use crate::{Context, Error};
+use crate::{Context, Error, Report};
 
 pub(super) const COMMAND: Command = Command {
     usage: "plan <dir> <name>",
@@ -48,7 +49,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let predecessor = retired.iter().find(|it| has_key(&it.dir));
     if context.flags().bool("retired") {
         let is_retired = predecessor.is_some_and(|it| it.host.name == name);
-        return print(context, &format!("{is_retired}\n"), &json!({ "is_retired": is_retired }));
+        let json = json!({ "is_retired": is_retired });
+        return Report { text: format!("{is_retired}\n"), json }.print(context);
     }
     let host = hosts.iter().find(|host| host.name == name);
     let host = host.ok_or_else(|| Error::bad_arguments(format!("there is no host {name}")))?;
@@ -109,5 +111,5 @@ fn report(
     plan.is_waiting = waits.is_some();
     plan.changes.extend(waits.map(wait));
     let lines = String::from_iter(plan.changes.iter().map(|change| format!("{change}\n")));
-    print(context, &lines, &json!(plan))
+    Report { text: lines, json: json!(plan) }.print(context)
 }

@@ -1,22 +1,23 @@
 //! `cert settle`: makes the running cluster match the folder, and waits until all hosts serve.
 
 use pintle_cli::{FlagKind, flag};
-use pintle_client::ClusterClient;
+use pintle_client::{ClusterClient, Span};
 use pintle_diagnose::Cluster;
 use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthStatusRequest, AuthUserDeleteRequest, AuthUserListRequest,
-    MemberUpdateRequest,
+    MemberUpdateRequest, RangeRequest,
 };
 use serde_json::{Value, json};
 
+use super::open;
 use super::rotate::NEXT;
-use super::{WRITE_OUT, open, print};
 use crate::commands::Command;
 use crate::commands::restart::{Patience, WAIT};
+use crate::report::WRITE_OUT;
 use crate::setup::cluster;
 use crate::setup::folder::{Folder, host_user};
 use crate::setup::retired::Retired;
-use crate::{Context, Error};
+use crate::{Context, Error, Report};
 
 pub(super) const COMMAND: Command = Command {
     usage: "settle <dir>",
@@ -43,7 +44,16 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         let mut reason = find_outage(&folder, &state)?;
         if let Some(endpoint) = state.working_endpoint() {
             let client = connector.client_at(endpoint)?.with_call_timeout(Some(cluster::TIMEOUT));
+            let locks_out = if enables_auth { would_lock_out(&client).await } else { Ok(false) };
+            if locks_out == Ok(true) {
+                return Err(Error::failed(
+                    "authentication is off, and turning it on would lock out the clients that have \
+                     written keys. Give them users with `pintle grant`, and run `pintle auth \
+                     enable`. To leave it off, add `join:` to the config files of the folder",
+                ));
+            }
             let settled = async {
+                locks_out?;
                 settle_users(&folder, &client, enables_auth, &mut changes).await?;
                 settle_addresses(&folder, &state, &client, &mut changes).await
             };
@@ -69,7 +79,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         changes.push(format!("wrote join into {}; update your copy of it", folder.word()));
     }
     let lines = String::from_iter(changes.iter().map(|change| format!("{change}\n")));
-    print(context, &lines, &json!({ "changes": changes }))
+    Report { text: lines, json: json!({ "changes": changes }) }.print(context)
 }
 
 /// Returns the reason why a host does not have its part in the cluster yet.
@@ -88,6 +98,12 @@ fn find_outage(folder: &Folder, state: &Cluster) -> Result<Option<String>, Error
         }
     }
     Ok(None)
+}
+
+/// Returns whether clients have written keys while authentication is off.
+async fn would_lock_out(client: &ClusterClient) -> Result<bool, Error> {
+    let all = RangeRequest { count_only: true, ..Span::of_prefix("".into()).request() };
+    Ok(!client.read(&AuthStatusRequest {}).await?.enabled && client.read(&all).await?.count > 0)
 }
 
 async fn settle_users(

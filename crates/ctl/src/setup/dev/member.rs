@@ -1,17 +1,23 @@
 //! The process of a member that `dev` runs.
 
+use std::ffi::OsString;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use pintle_client::{HttpClient, HttpOptions};
+use pintle_cli::split_flag;
+use pintle_client::{ClusterClient, DialOptions, Options};
+use pintle_config::options::command_line::{Parsed, parse};
+use pintle_proto::etcdserverpb::StatusRequest;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::POLL_INTERVAL;
+use super::SHORT_INTERVAL;
+use super::directory::Directory;
+use super::ports::Ports;
 use crate::Error;
 use crate::group_guard::GroupGuard;
 use crate::setup::at;
@@ -19,36 +25,76 @@ use crate::setup::at;
 /// The time for an answer, and for an orderly stop.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-pub(super) struct Member {
+/// The options that `dev` sets, and those that would replace them or lead to another cluster.
+const REFUSED_OPTIONS: &str = "name initial-cluster listen-client-urls advertise-client-urls \
+    listen-peer-urls initial-advertise-peer-urls enable-console console-allow-writes log-format \
+    wal-dir config-file join";
+
+/// Checks the options that the user has given for the members.
+pub(super) fn check_options(options: &[OsString]) -> Result<(), Error> {
+    for (flag, _) in options.iter().map(|option| split_flag(option)) {
+        if REFUSED_OPTIONS.split(' ').any(|name| flag.strip_prefix("--") == Some(name)) {
+            return Err(Error::bad_arguments(format!(
+                "dev chooses the names, addresses, files and console of its members, so it takes no \
+                 {flag}. To choose them yourself, run pintle without dev"
+            )));
+        }
+    }
+    let problem = match parse(options) {
+        Parsed::Settings(_, rest) => rest.first().map(|word| {
+            format!(
+                "{} is no option. Write -- in front of a command: pintle dev -- pytest",
+                word.display()
+            )
+        }),
+        Parsed::Invalid(settings) => settings.problems.first().map(ToString::to_string),
+        Parsed::Help => None,
+    };
+    problem.map_or(Ok(()), |text| Err(Error::bad_arguments(text)))
+}
+
+pub(super) struct Member<'a> {
     pub(super) name: String,
     /// The address for clients.
     pub(super) address: SocketAddr,
     peer_address: SocketAddr,
     cluster: String,
-    data_dir: PathBuf,
+    dir: &'a Directory,
+    /// The options of the user.
+    options: &'a [OsString],
     /// A machine without a shell has no guard.
     process: Option<(Child, Option<GroupGuard>)>,
 }
 
-impl Member {
-    /// Returns the members with these client and peer addresses.
-    pub(super) fn all(dir: &Path, addresses: &[[SocketAddr; 2]]) -> Vec<Self> {
-        let named = || (1..).map(|number| format!("m{number}")).zip(addresses);
+impl<'a> Member<'a> {
+    /// Returns a member for each pair of ports.
+    pub(super) fn all(dir: &'a Directory, ports: &Ports, options: &'a [OsString]) -> Vec<Self> {
+        let named = || (1..).map(|number| format!("m{number}")).zip(&ports.addresses);
         let entries: Vec<_> =
             named().map(|(name, [_, peer])| format!("{name}=http://{peer}")).collect();
         let members = named().map(|(name, &[address, peer_address])| Self {
-            data_dir: dir.join(&name),
             name,
             address,
             peer_address,
             cluster: entries.join(","),
+            dir,
+            options,
             process: None,
         });
         members.collect()
     }
 
+    /// Returns URLs, since clients of the v2 API need the scheme.
+    pub(super) fn endpoints(members: &[Self]) -> Vec<String> {
+        members.iter().map(|member| format!("http://{}", member.address)).collect()
+    }
+
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(|(child, _)| child.id())
+    }
+
     fn log(&self) -> PathBuf {
-        self.data_dir.with_extension("log")
+        self.dir.path.join(&self.name).with_extension("log")
     }
 
     pub(super) fn start(&mut self) -> Result<(), Error> {
@@ -68,10 +114,11 @@ impl Member {
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--enable-console", "--console-allow-writes", "--log-format=console"])
             .arg("--data-dir")
-            .arg(&self.data_dir)
+            .arg(self.dir.path.join(&self.name))
+            .args(self.options)
             // The variables may be those of a real cluster, and name its backups.
             .env_clear()
-            .stdin(Stdio::null())
+            .stdin(self.dir.hold()?)
             .stdout(Stdio::null())
             .stderr(log)
             .process_group(0)
@@ -81,12 +128,24 @@ impl Member {
         Ok(())
     }
 
-    /// Returns whether the member serves clients.
-    pub(super) async fn answers(&self) -> bool {
-        let url = format!("http://{}", self.address);
-        let Ok(client) = HttpClient::new(vec![url], HttpOptions::default()) else { return false };
-        let answer = timeout(PATIENCE, client.send(http::Method::GET, "/version", &[])).await;
-        matches!(answer, Ok(Ok(_)))
+    /// Returns whether the member leads; `None` until it serves clients.
+    pub(super) async fn ask_if_leader(&self) -> Option<bool> {
+        self.pid()?;
+        let client = ClusterClient::pick_first(Options {
+            endpoints: vec![self.address.to_string()],
+            dial_timeout: PATIENCE,
+            request_timeout: PATIENCE,
+            keepalive_time: Duration::ZERO,
+            keepalive_timeout: PATIENCE,
+            user: None,
+            tls: DialOptions::default(),
+        });
+        match client.ok()?.read(&StatusRequest {}).await {
+            Ok(status) if status.leader == 0 => None,
+            Ok(status) => Some(status.leader == status.header?.member_id),
+            // A kept directory may have authentication on.
+            Err(error) => error.is_permanent().then_some(false),
+        }
     }
 
     /// Fails once if the process has ended by itself.
@@ -108,7 +167,7 @@ impl Member {
             if Instant::now() >= deadline {
                 let _ = child.kill();
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(SHORT_INTERVAL).await;
         }
         self.process = None;
     }
