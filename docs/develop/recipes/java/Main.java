@@ -22,7 +22,9 @@ final class Main {
       builder.sslContext(tls -> tls.trustManager(ca).keyManager(cert, key));
     }
     return builder
-        .target("ip:///" + endpoints.replace("https://", ""))
+        .target("ip:///" + endpoints.replaceAll("https?://", ""))
+        // Otherwise, reading a prefix fails above 4 MB.
+        .maxInboundMessageSize(Integer.MAX_VALUE)
         // Otherwise, calls that we have given up on would pile up while the cluster is down.
         .waitForReady(false)
         // Pings detect a member that has died without closing its connections.

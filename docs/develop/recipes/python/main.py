@@ -1,6 +1,7 @@
 """usage: main.py reload NAME | register NAME INSTANCE ADDRESS | discover NAME | lead NAME HOST"""
 
 import os
+import re
 import sys
 import time
 
@@ -12,11 +13,13 @@ from services import discover, register
 
 def connect() -> etcd3.Etcd3Client:
     # The library takes one host and port, and joins them for gRPC. There, "ipv4:" starts a list.
-    endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "127.0.0.1:2379").replace("https://", "")
+    endpoints = re.sub("https?://", "", os.environ.get("ETCDCTL_ENDPOINTS", "127.0.0.1:2379"))
     host, port = f"ipv4:{endpoints}".rsplit(":", 1)
     options = {
         "grpc.lb_policy_name": "round_robin",
         "grpc.max_reconnect_backoff_ms": 2000,
+        # Otherwise, reading a prefix fails above 4 MB.
+        "grpc.max_receive_message_length": -1,
         # Pings detect a member that has died without closing its connections.
         "grpc.keepalive_time_ms": 10000,
         "grpc.http2.ping_timeout_ms": 3000,

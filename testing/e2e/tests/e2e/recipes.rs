@@ -2,6 +2,7 @@
 
 mod failures;
 mod page;
+mod testing_page;
 mod tls;
 
 use std::fs;

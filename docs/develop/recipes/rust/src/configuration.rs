@@ -20,7 +20,10 @@ pub async fn follow(
     prefix: &str,
     mut apply: impl FnMut(&HashMap<String, String>),
 ) -> Result<()> {
-    let found = client.get(prefix, Some(GetOptions::new().with_prefix())).await?;
+    // Otherwise, reading a prefix fails above 4 MB.
+    let mut kv_client = client.kv_client().max_decoding_message_size(usize::MAX);
+    let mut watch_client = client.watch_client().max_decoding_message_size(usize::MAX);
+    let found = kv_client.get(prefix, Some(GetOptions::new().with_prefix())).await?;
     let mut values = HashMap::new();
     for kv in found.kvs() {
         values.insert(text(&kv.key()[prefix.len()..]), text(kv.value()));
@@ -29,7 +32,7 @@ pub async fn follow(
 
     let next = found.header().ok_or("the reply has no header")?.revision() + 1;
     let options = WatchOptions::new().with_prefix().with_start_revision(next);
-    let mut watch = client.watch(prefix, Some(options)).await?;
+    let mut watch = watch_client.watch(prefix, Some(options)).await?;
     while let Some(reply) = watch.message().await? {
         if reply.canceled() {
             break; // for example after a compaction

@@ -61,6 +61,19 @@ fn check(program: &Path, flags: &[&str]) {
     drop((register, lead));
     revoke_all_leases(&cluster);
     discover.wait_for("[]");
+    check_large_prefix(&cluster, program, flags);
+}
+
+/// The libraries accept replies of 4 MB unless they are told otherwise. This run also has URLs as
+/// its endpoints.
+fn check_large_prefix(cluster: &Cluster, program: &Path, flags: &[&str]) {
+    for number in 0..5 {
+        run(cluster, 0, &format!("put config/large/{number}"), &"x".repeat(1 << 20));
+    }
+    run(cluster, 0, "put config/large/port 90", "");
+    let urls = format!("ETCDCTL_ENDPOINTS=http://{}", cluster.member(0).endpoint());
+    let flags = [&[&urls, program.to_str().unwrap()], flags].concat();
+    Program::start(cluster, Path::new("env"), &flags, "reload large").wait_for("log=info port=90");
 }
 
 /// A candidate waits for its turn, and stops leading when its key is gone.
