@@ -17,5 +17,7 @@ check_writes
 
 step "a run waits while another one restarts a member"
 client restart begin a
+# The mark of a restart lasts a minute, and the playbook may need longer to get there.
+client lease keep-alive "$(printf restart | od -An -tx1 | tr -d ' ')" >/dev/null &
 refuses 'another restart has begun' "$TRY_ONE" -e pintle_wait=5s
 prints 'etcd etcd etcd' programs
