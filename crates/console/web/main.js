@@ -37,8 +37,8 @@ function toggleTheme() {
 }
 
 /**
- * Keeps the second click of a double click from the controls of a dialog or a form. It would land on
- * whatever the first has brought up, such as Close in the dialog that offers Undo.
+ * Keeps the second click of a double click from the controls of a dialog or a form. It would land
+ * on whatever the first has brought up, such as Close in the dialog that offers Undo.
  * @param {MouseEvent} event
  */
 function ignoreRepeatedClick(event) {
