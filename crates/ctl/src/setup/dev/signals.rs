@@ -29,7 +29,8 @@ impl Signals {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
         let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-        let hangup = Some(SIGHUP).filter(|_| ignored.unwrap_or(0) & 1 << (SIGHUP - 1) == 0);
+        let ignores_hangup = ignored.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) != 0);
+        let hangup = (!ignores_hangup).then_some(SIGHUP);
         let all = [SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2].into_iter().chain(hangup);
         Ok(Self { pending: SignalsInfo::new(all)?, has_ctrl_c: false })
     }
