@@ -25,6 +25,7 @@ contents:
   - { dst: /usr/share/doc/pintle/docs/develop/recipes, type: dir }
   - { dst: /usr/share/doc/pintle/docs/develop/recipes/go, type: dir }
   - { dst: /usr/share/doc/pintle/docs/develop/recipes/java, type: dir }
+  - { dst: /usr/share/doc/pintle/docs/develop/recipes/node, type: dir }
   - { dst: /usr/share/doc/pintle/docs/develop/recipes/python, type: dir }
   - { dst: /usr/share/doc/pintle/docs/develop/recipes/rust, type: dir }
   - { dst: /usr/share/doc/pintle/docs/develop/recipes/rust/src, type: dir }
