@@ -5,9 +5,9 @@ const globals = require('globals');
 
 module.exports = [
   js.configs.recommended,
-  { ignores: ['crates/console/web/**'], languageOptions: { globals: globals.node } },
+  { ignores: ['crates/tools/console/web/**'], languageOptions: { globals: globals.node } },
   {
-    files: ['crates/console/web/**', 'testing/e2e/clients/browser/**'],
+    files: ['crates/tools/console/web/**', 'testing/e2e/clients/browser/**'],
     languageOptions: { globals: globals.browser },
     rules: { 'max-len': ['error', 100] },
   },

@@ -17,11 +17,11 @@ use pintle_proto::etcdserverpb::{
 };
 use pintle_state::{EntryId, EntryRequest, Options, State};
 
-#[path = "../../crates/api/src/service/checks.rs"]
+#[path = "../../crates/member/api/src/service/checks.rs"]
 mod checks;
-#[path = "../../crates/api/src/error.rs"]
+#[path = "../../crates/member/api/src/error.rs"]
 mod error;
-#[path = "../../crates/api/src/status.rs"]
+#[path = "../../crates/member/api/src/status.rs"]
 mod status;
 
 fuzz_target!(|data: &[u8]| {

@@ -30,7 +30,7 @@ use tls_info::TlsInfo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsAcceptor;
 
-#[path = "../../crates/net/src/tls/odd_server_name.rs"]
+#[path = "../../crates/base/net/src/tls/odd_server_name.rs"]
 mod odd_server_name;
 
 // These two modules replace those of the crate `net`.

@@ -9,7 +9,7 @@ use pintle_net::SrvRecord;
 const UDP_BYTES: u16 = 1232;
 const ID: u16 = 0x1234;
 
-#[path = "../../crates/net/src/dns/message.rs"]
+#[path = "../../crates/base/net/src/dns/message.rs"]
 mod message;
 
 fuzz_target!(|data: &[u8]| {

@@ -7,7 +7,7 @@ use fuzz::take_byte;
 use libfuzzer_sys::fuzz_target;
 use pintle_proto::raftpb::Message;
 
-#[path = "../../crates/peer/src/codec.rs"]
+#[path = "../../crates/member/peer/src/codec.rs"]
 mod codec;
 
 use codec::{Decoder, Encoder, StreamType};

@@ -11,11 +11,11 @@ use aws_lc_rs::signature::Ed25519KeyPair;
 use der::{Der, SEQUENCE, constructed};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 
-#[path = "../../crates/net/src/tls/x509/der.rs"]
+#[path = "../../crates/base/net/src/tls/x509/der.rs"]
 mod der;
-#[path = "../../crates/net/src/percent_encoding.rs"]
+#[path = "../../crates/base/net/src/percent_encoding.rs"]
 mod percent_encoding;
-#[path = "../../crates/net/src/url.rs"]
+#[path = "../../crates/base/net/src/url.rs"]
 mod url;
 
 const BIT_STRING: u8 = 3;
@@ -25,7 +25,7 @@ static KEY: LazyLock<Ed25519KeyPair> =
     LazyLock::new(|| Ed25519KeyPair::from_seed_unchecked(&[1; 32]).expect("any seed is valid"));
 
 // The verifier is only visible within a module of this name.
-#[path = "../../crates/net/src/tls"]
+#[path = "../../crates/base/net/src/tls"]
 mod tls {
     mod x509;
 

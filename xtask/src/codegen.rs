@@ -1,5 +1,6 @@
-//! `cargo xtask codegen`: generates `crates/proto/src/generated/*.rs` from
-//! `crates/proto/proto/*/*.proto`: the messages, the methods, and tables for conversion to JSON.
+//! `cargo xtask codegen`: generates `crates/base/proto/src/generated/*.rs` from
+//! `crates/base/proto/proto/*/*.proto`: the messages, the methods, and tables for conversion to
+//! JSON.
 //!
 //! The generated code is committed, so that a build needs neither protoc nor a build script.
 //! `--check` fails if it is outdated.
@@ -51,7 +52,7 @@ const BOXED: [&str; 23] = [
 const HANDWRITTEN: [&str; 2] = ["RequestOp", "ResponseOp"];
 
 pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
-    let crate_dir = root.join("crates/proto");
+    let crate_dir = root.join("crates/base/proto");
     let out_dir = crate_dir.join("src/generated");
     let expected = generate(&crate_dir.join("proto"))?;
     let present = read_dir(&out_dir)?;

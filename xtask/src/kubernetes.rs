@@ -1,5 +1,5 @@
-//! `cargo xtask kubernetes`: writes `crates/print/src/kubernetes/fields.txt`, the table with which
-//! objects of Kubernetes are decoded.
+//! `cargo xtask kubernetes`: writes `crates/tools/print/src/kubernetes/fields.txt`, the table with
+//! which objects of Kubernetes are decoded.
 //!
 //! The sources are the Go modules `k8s.io/api` and `k8s.io/apimachinery`: numbers and types of
 //! fields are in their `generated.proto` files, names in JSON and the treatment of zero values in
@@ -76,7 +76,7 @@ pub(crate) fn run(root: &Path, modules: &[String]) -> anyhow::Result<()> {
         }
         text.push('\n');
     }
-    let path = root.join("crates/print/src/kubernetes/fields.txt");
+    let path = root.join("crates/tools/print/src/kubernetes/fields.txt");
     fs::write(&path, text).with_context(|| path.display().to_string())
 }
 

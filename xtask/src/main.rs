@@ -33,7 +33,7 @@ usage: cargo xtask <task>
                       and record the results in testing/qualification.md
   tidy                check the layers of crates, the length of functions and files, line widths,
                       and links to documents
-  codegen [--check]   generate crates/proto/src/generated from crates/proto/proto,
+  codegen [--check]   generate crates/base/proto/src/generated from crates/base/proto/proto,
                       or only check whether it is up to date
   kubernetes DIR...   write the table of the fields of Kubernetes objects from the Go modules
                       k8s.io/api and k8s.io/apimachinery

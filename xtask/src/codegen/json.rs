@@ -1,4 +1,4 @@
-//! Generates `crates/proto/src/generated/json.rs`, the tables for converting messages to JSON.
+//! Generates `crates/base/proto/src/generated/json.rs`, the tables for converting messages to JSON.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Generates `crates/proto/src/generated/rpc.rs`: path, request and reply of each gRPC method.
+//! Generates `crates/base/proto/src/generated/rpc.rs`: path, request and reply of each gRPC method.
 
 use std::fmt::Write as _;
 

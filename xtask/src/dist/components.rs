@@ -88,7 +88,7 @@ fn crates(release: &Release) -> anyhow::Result<Vec<Component>> {
 /// Returns the libraries that `bundle.js` has bundled. Each license follows a line with the name
 /// and version of its library.
 fn console_libraries(root: &Path) -> anyhow::Result<Vec<Component>> {
-    let console = root.join("crates/console");
+    let console = root.join("crates/tools/console");
     let lock: Value = serde_json::from_slice(&fs::read(console.join("package-lock.json"))?)?;
     let mut libraries = Vec::<Component>::new();
     for line in fs::read_to_string(console.join("web/vendor/LICENSES.txt"))?.lines() {

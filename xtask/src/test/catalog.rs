@@ -110,7 +110,11 @@ fn build_commands(root: &Path, package: Option<&str>) -> anyhow::Result<Vec<Stri
 /// Returns the directory of a crate, whose name may lack the prefix `pintle-`.
 fn crate_directory(root: &Path, package: &str) -> anyhow::Result<String> {
     let names = [package, package.trim_start_matches("pintle-")].into_iter();
-    let mut paths = names.flat_map(|it| ["crates/", "testing/", ""].map(|at| format!("{at}{it}")));
+    let mut parents = vec!["crates/".to_owned(), "testing/".to_owned(), String::new()];
+    for group in std::fs::read_dir(root.join("crates"))? {
+        parents.push(format!("crates/{}/", group?.file_name().display()));
+    }
+    let mut paths = names.flat_map(|it| parents.iter().map(move |at| format!("{at}{it}")));
     let found = paths.find(|path| root.join(path).join("Cargo.toml").is_file());
     found.with_context(|| format!("there is no crate {package:?}: see crates/ and testing/"))
 }
@@ -144,10 +148,10 @@ mod tests {
     fn the_tests_of_one_crate_are_optimised_only_if_they_are_simulations() {
         let root = crate::repository_root().unwrap();
         for (package, expected) in [
-            ("node", "dev --manifest-path=crates/node/"),
-            ("pintle-node", "dev --manifest-path=crates/node/"),
+            ("node", "dev --manifest-path=crates/member/node/"),
+            ("pintle-node", "dev --manifest-path=crates/member/node/"),
             ("pintle", "dev --manifest-path=crates/pintle/"),
-            ("pintle-server", "dev --manifest-path=crates/pintle-server/"),
+            ("pintle-server", "dev --manifest-path=crates/member/pintle-server/"),
             ("xtask", "dev --manifest-path=xtask/"),
             ("sim", "test --manifest-path=testing/sim/"),
         ] {

@@ -11,13 +11,17 @@ use super::mask::{is_word, mask};
 use super::source::{end_of_item, is_test_file, line_of, test_lines, words};
 
 /// The source directories of the crates that are checked.
-const CHECKED: &[&str] = &["crates/api/src/", "crates/node/src/"];
+const CHECKED: &[&str] = &["crates/member/api/src/", "crates/member/node/src/"];
 
 /// File and line of the first import, by importing and imported module.
 type Imports<'a> = BTreeMap<(&'a str, &'a str), (&'a str, usize)>;
 
 pub(crate) fn check(files: &[TextFile], findings: &mut Vec<Finding>) {
-    findings.extend(CHECKED.iter().flat_map(|dir| check_crate(dir, files)));
+    for dir in CHECKED {
+        let is_found = files.iter().any(|file| file.path.starts_with(dir));
+        assert!(is_found, "{dir} has no files: mend CHECKED in {}", file!());
+        findings.extend(check_crate(dir, files));
+    }
 }
 
 /// Returns a finding for each import that is part of a cycle.

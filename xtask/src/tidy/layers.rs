@@ -98,11 +98,11 @@ pub(crate) fn check(files: &[TextFile], findings: &mut Vec<Finding>) {
     }
 }
 
-/// Returns the name of a directory in `crates/` or `testing/` from the path of its manifest. Other
-/// manifests, such as that of xtask, have no layer.
+/// Returns the name of a crate in `crates/` or `testing/` from the path of its manifest. Other
+/// manifests, such as those of xtask and of the tests' clients, have no layer.
 fn crate_of_manifest(path: &str) -> Option<&str> {
-    let path = path.strip_prefix("crates/").or(path.strip_prefix("testing/"))?;
-    path.strip_suffix("/Cargo.toml").filter(|name| !name.contains('/'))
+    let (parent, name) = path.strip_suffix("/Cargo.toml")?.rsplit_once('/')?;
+    (parent == "testing" || path.starts_with("crates/")).then_some(name)
 }
 
 fn find_crate(name: &str) -> Option<&'static Crate> {
@@ -184,7 +184,7 @@ mod tests {
     use super::{TextFile, check};
 
     fn findings(name: &str, dependencies: &str) -> Vec<String> {
-        let path = format!("crates/{name}/Cargo.toml");
+        let path = format!("crates/store/{name}/Cargo.toml");
         let text =
             format!("[package]\nname = \"{name}\"\n[lints]\nworkspace = true\n{dependencies}");
         let mut findings = Vec::new();

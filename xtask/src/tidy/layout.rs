@@ -11,7 +11,7 @@ const CALLS: [&str; 4] = [".join(", ".with_file_name(", "Path::new(", "PathBuf::
 const NAMES: [&str; 6] = ["member", "member.tmp", "fixtures", "snap", "wal", "pintle"];
 /// The code that may spell them: `datadir`, and a file whose `pintle` is in the user's
 /// configuration directory.
-const EXEMPT: [&str; 2] = ["crates/datadir/", "crates/ctl/src/contexts.rs"];
+const EXEMPT: [&str; 2] = ["crates/base/datadir/", "crates/tools/ctl/src/contexts.rs"];
 
 pub(crate) fn check(file: &TextFile, findings: &mut Vec<Finding>) {
     let path = &file.path;

@@ -17,7 +17,7 @@ const DIALING: [&str; 4] =
     ["TcpStream::connect", "UnixStream::connect", "TcpSocket", "lookup_host"];
 /// The code that may use them: the dialer, its queries to name servers, and tools for development.
 const MAY_DIAL: [&str; 4] =
-    ["crates/net/src/dialer", "crates/net/src/dns.rs", "testing/", "xtask/"];
+    ["crates/base/net/src/dialer", "crates/base/net/src/dns.rs", "testing/", "xtask/"];
 
 pub(crate) fn check(file: &TextFile, exceptions: &mut Exceptions, findings: &mut Vec<Finding>) {
     let mut report = |line: usize, message: String| {
@@ -260,7 +260,7 @@ mod tests {
         let text = "fn f() {\n    TcpStream::connect(x);\n}\n".to_owned();
         let message = "a/src/x.rs:2: `TcpStream::connect` bypasses the dialer: use `net::Dialer`";
         assert_eq!(findings("a/src/x.rs", text.clone()), [message]);
-        assert!(findings("crates/net/src/dialer/race.rs", text.clone()).is_empty());
+        assert!(findings("crates/base/net/src/dialer/race.rs", text.clone()).is_empty());
         assert!(
             findings("a/src/x.rs", format!("#[cfg(test)]\nmod tests {{\n{text}}}\n")).is_empty()
         );

@@ -102,7 +102,7 @@ async function valuesHaveTheirFormats(page) {
 
   const fixture = path.join(
     __dirname,
-    '../../../../crates/print/src/kubernetes/fixtures/deployment.value',
+    '../../../../crates/tools/print/src/kubernetes/fixtures/deployment.value',
   );
   await cluster.put('/registry/deployments/default/web', fs.readFileSync(fixture));
   await open(page, 'key?key=/registry/deployments/default/web');

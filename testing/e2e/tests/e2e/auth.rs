@@ -324,7 +324,7 @@ fn invalid_token_options_are_refused_at_startup() {
 #[ignore = "needs etcd"]
 fn jwts_survive_a_restart_but_no_change_of_the_auth_revision() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let keys = pintle_e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures");
+    let keys = pintle_e2e::workspace_root().join("crates/member/api/src/auth/jwt/fixtures");
     for (number, (method, private, public)) in [
         ("HS256", "ed.pem", None),
         ("HS512", "ed.pem", None),

@@ -4,7 +4,7 @@
 //! term, vote, leader, commit index, log and configuration of each member must be equal in both.
 //!
 //! The messages themselves differ in part and are not compared. The following differences are
-//! expected ("here" is `crates/raft`):
+//! expected ("here" is `crates/store/raft`):
 //!
 //! - raft-rs sends the commit index with votes, so a member without a leader may know a higher
 //!   commit index there, and a candidate that learns of a conf change this way cancels its

@@ -144,7 +144,7 @@ fn watches_with_a_simple_token_survive_changes_of_auth() {
 #[test]
 #[ignore = "needs etcd"]
 fn watches_with_a_jwt_survive_changes_of_auth() {
-    let key = pintle_e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures/ec.pem");
+    let key = pintle_e2e::workspace_root().join("crates/member/api/src/auth/jwt/fixtures/ec.pem");
     survives_changes(&[&format!("--auth-token=jwt,sign-method=ES256,priv-key={}", key.display())]);
 }
 
