@@ -21,7 +21,6 @@ const CRATES: &[Crate] = &[
     row(9, "e2e", &[]),
     row(9, "oracle", &[]),
     row(9, "pintle", &[]),
-    row(9, "server", &[]),
     row(9, "sim", &[]),
     // It is a library, and so calls no command line.
     row(8, "pintle-server", &["utl"]),

@@ -48,7 +48,6 @@ use prometheus::Registry;
 use tokio::sync::Semaphore;
 
 use crate::limits::ClientLimits;
-use crate::metrics::register_counter;
 use connection_window::WindowSizes;
 use lane::{Lane, LaneMetrics};
 use write_turn::Writes;
@@ -153,12 +152,6 @@ impl Budget {
             request_bytes.map(|bytes| Lane::new("quick_bodies", bytes, &metrics)),
             queue_bytes.map(|bytes| Lane::new("queued_bodies", bytes, &metrics)),
         ];
-        // For dashboards and alerts that ask for it.
-        register_counter(
-            registry,
-            "pintle_budget_closed_connections_total",
-            "Always 0: no connection is closed for its memory.",
-        );
         let (hasher, next_connection) = (RandomState::new(), AtomicU64::new(0));
         Some(Arc::new(Self {
             lanes,

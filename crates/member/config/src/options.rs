@@ -85,23 +85,12 @@ pub struct OptionRow {
     pub file: FileKey,
     /// One or two lines of help.
     help: [&'static str; 2],
-    was_experimental: bool,
 }
 
 impl OptionRow {
     /// Returns the environment variable that sets the option.
     pub fn variable(&self) -> String {
-        variable_of(self.name)
-    }
-
-    /// Returns the name in earlier versions of pintle, which works as flag, variable and key too.
-    pub fn former_name(&self) -> Option<String> {
-        self.was_experimental.then(|| format!("experimental-{}", self.name))
-    }
-
-    /// Returns all variables that set the option. The first one that is set counts.
-    fn variables(&self) -> impl Iterator<Item = String> {
-        [self.variable()].into_iter().chain(self.former_name().map(|name| variable_of(&name)))
+        format!("ETCD_{}", self.name.to_uppercase().replace('-', "_"))
     }
 
     /// Returns the keys that lead to the option in a config file, separated by dots.
@@ -124,14 +113,9 @@ impl OptionRow {
     }
 }
 
-fn variable_of(name: &str) -> String {
-    format!("ETCD_{}", name.to_uppercase().replace('-', "_"))
-}
-
-/// Returns the row of an option, also by its former name.
+/// Returns the row of an option.
 pub fn find(name: &str) -> Option<&'static OptionRow> {
-    let plain = name.strip_prefix("experimental-");
-    OPTIONS.iter().find(|row| row.name == name || row.was_experimental && plain == Some(row.name))
+    OPTIONS.iter().find(|row| row.name == name)
 }
 
 #[cfg(test)]

@@ -26,7 +26,6 @@ const MISSING_FAMILIES: &[(&str, &str)] = &[
 const ADDED_FAMILIES: &[&str] = &[
     "pintle_auto_compaction_retention",
     "pintle_budget_capacity_bytes",
-    "pintle_budget_closed_connections_total",
     "pintle_budget_in_flight_bytes",
     "pintle_budget_waiting_bytes",
     "pintle_budget_waiting_calls",

@@ -19,12 +19,9 @@ pub(crate) fn other_build() -> Server {
 #[ignore = "long run: needs another build of pintle in PINTLE_OTHER_BIN"]
 fn members_switch_to_this_build_and_back_under_load() {
     let (new, other) = (Server::pintle(), other_build());
-    // Members that were away get a snapshot from the other build. The last name is a former one.
-    let flags = [
-        "--snapshot-count=100",
-        "--snapshot-catchup-entries=50",
-        "--experimental-value-memory-bytes=4096",
-    ];
+    // Members that were away get a snapshot from the other build.
+    let flags =
+        ["--snapshot-count=100", "--snapshot-catchup-entries=50", "--value-memory-bytes=4096"];
     for seed in pintle_e2e::round_seeds("upgrade", 1) {
         let mut cluster = Cluster::start("upgrade", &[&other; 3], &flags).unwrap();
         let load = Load::start(&cluster, seed);

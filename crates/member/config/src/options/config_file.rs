@@ -141,7 +141,6 @@ fn old_setting(document: &YamlDocument, key: &str) -> Option<OldSetting> {
 /// Returns the keys of all options, with dots between those of nested objects.
 pub(super) fn known_keys() -> Vec<String> {
     let mut known: Vec<String> = OPTIONS.iter().filter_map(OptionRow::key).collect();
-    known.extend(OPTIONS.iter().filter_map(OptionRow::former_name));
     known.extend(CLIENT_CERT_KEYS.map(|key| format!("{CLIENT_TLS}.{key}")));
     known
 }
@@ -262,11 +261,7 @@ fn find_value<'a>(document: &'a Map<String, Json>, row: &OptionRow) -> Option<(S
     for object in objects {
         location = get_ignoring_case(location, object)?.as_object()?;
     }
-    let found = get_ignoring_case(location, last).map(|value| (path.join("."), value));
-    found.or_else(|| {
-        let key = row.former_name()?;
-        get_ignoring_case(document, &key).map(|value| (key, value))
-    })
+    get_ignoring_case(location, last).map(|value| (path.join("."), value))
 }
 
 /// Returns the value of a key in any letter case, as Go's decoder does.

@@ -40,12 +40,9 @@ pub fn apply(
     }
     let mut used = BTreeSet::new();
     for row in options_by_name() {
-        let variable = row.variables().find_map(|key| {
-            let is_set =
-                |(name, value): &&&(OsString, OsString)| *name == *key && !value.is_empty();
-            variables.iter().find(is_set).map(|(_, value)| (key.clone(), value))
-        });
-        let Some((key, value)) = variable.filter(|_| settings.source(row.name) != Source::Flag)
+        let key = row.variable();
+        let variable = variables.iter().find(|(name, value)| *name == *key && !value.is_empty());
+        let Some((_, value)) = variable.filter(|_| settings.source(row.name) != Source::Flag)
         else {
             continue;
         };
@@ -59,7 +56,7 @@ pub fn apply(
         if used.contains(&key) {
             continue;
         }
-        let row = OPTIONS.iter().find(|row| row.variables().any(|name| name == key));
+        let row = OPTIONS.iter().find(|row| row.variable() == key);
         if row.is_some_and(|row| settings.source(row.name) == Source::Flag) {
             conflicts.push(key);
         } else if let Some(old) = old_setting(&key, value) {

@@ -149,31 +149,3 @@ fn the_key_discovery_fallback_causes_a_warning() {
     let texts = warnings(&read_file("discovery-fallback: proxy"));
     assert!(texts.concat().starts_with("discovery-fallback (line 1) has no effect"), "{texts:?}");
 }
-
-#[test]
-fn former_names_of_own_options_work_like_the_new_ones() {
-    let renamed = OPTIONS.iter().filter_map(|row| Some((row, row.former_name()?)));
-    assert_eq!(renamed.clone().count(), 11);
-    for (row, former) in renamed {
-        let (value, in_file) = match row.kind {
-            ValueKind::Bool => ("true", "true"),
-            ValueKind::Time(_) => ("7s", "7000000000"),
-            ValueKind::Names => ("a,b", "[a, b]"),
-            ValueKind::Uint(_) | ValueKind::Size => ("7000", "7000"),
-            _ => ("a", "a"),
-        };
-        let expected = values(&read(&format!("--{}={value}", row.name), ""));
-        assert_ne!(expected, values(&read("", "")));
-        let variable = format!("ETCD_{}={value}", former.to_uppercase().replace('-', "_"));
-        for settings in [
-            read(&format!("--{former}={value}"), ""),
-            read("", &variable),
-            read_file(&format!("{former}: {in_file}")),
-        ] {
-            assert_eq!(values(&settings), expected, "{former}");
-            assert_eq!(settings.ignored, []);
-        }
-    }
-    let both = read("", "ETCD_EXPERIMENTAL_V2_HISTORY=2000 ETCD_V2_HISTORY=3000");
-    assert_eq!(both.uint("v2-history"), 3000);
-}

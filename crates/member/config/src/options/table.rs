@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::{OptionRow, ValueKind};
 use rows::{
-    auth, clustering, extension, features, hidden, logging, member, monitoring, once_experimental,
-    removed, security, tracing, unsafe_feature,
+    auth, clustering, extension, features, hidden, logging, member, monitoring, removed, security,
+    tracing, unsafe_feature,
 };
 
 const TEXT: ValueKind = ValueKind::Text;
@@ -674,44 +674,39 @@ pub const OPTIONS: &[OptionRow] = &[
         "false",
         "Keep the CPU between requests on a busy machine, which lowers latency.",
     ),
-    once_experimental(
+    extension(
         "alarm-auto-disarm",
         BOOL,
         "false",
         "Disarm this member's NOSPACE alarm when a tenth of its quota is free again.",
     ),
-    once_experimental(
+    extension(
         "audit-log",
         PATH,
         "",
         "Audit log file with a line for each request; empty disables it.",
     ),
-    once_experimental(
+    extension(
         "audit-log-methods",
         NAMES,
         "",
         "Methods in the audit log, as Put, etcdserverpb.KV or etcdserverpb.KV/Put;",
     )
     .second_line("empty logs all."),
-    once_experimental(
+    extension(
         "audit-log-prefixes",
         NAMES,
         "",
         "Key prefixes of the requests in the audit log; empty logs all.",
     ),
-    once_experimental(
+    extension(
         "audit-log-rotation-json",
         TEXT,
         ROTATION,
         "Rotation of the audit log, as in log-rotation-config-json.",
     ),
-    once_experimental(
-        "go-metrics",
-        BOOL,
-        "false",
-        "Serve substitutes for the metrics of the Go runtime.",
-    ),
-    once_experimental(
+    extension("go-metrics", BOOL, "false", "Serve substitutes for the metrics of the Go runtime."),
+    extension(
         "slow-request-log-duration",
         MILLIS,
         "0s",
@@ -730,28 +725,18 @@ pub const OPTIONS: &[OptionRow] = &[
         "auto",
         "Whether a compaction hashes all records: auto (up to 1 GiB), always or never.",
     ),
-    once_experimental(
-        "value-memory-bytes",
-        SIZE,
-        "512MiB",
-        "Bytes of memory for the newest values.",
-    )
-    .second_line(LESS_IF_LIMITED),
-    once_experimental(
-        "page-cache-bytes",
-        SIZE,
-        "4MiB",
-        "Bytes of memory for pages of the db file.",
-    )
-    .second_line(LESS_IF_LIMITED),
-    once_experimental(
+    extension("value-memory-bytes", SIZE, "512MiB", "Bytes of memory for the newest values.")
+        .second_line(LESS_IF_LIMITED),
+    extension("page-cache-bytes", SIZE, "4MiB", "Bytes of memory for pages of the db file.")
+        .second_line(LESS_IF_LIMITED),
+    extension(
         "recent-events-bytes",
         SIZE,
         "2MiB",
         "Bytes of memory for recent events; slower watchers read the db file.",
     )
     .second_line(LESS_IF_LIMITED),
-    once_experimental(
+    extension(
         "v2-history",
         UINT,
         "1000",

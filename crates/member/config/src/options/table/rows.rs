@@ -94,16 +94,6 @@ pub(super) const fn extension(
     row(Group::Extensions, name, kind, default, help)
 }
 
-/// An extension whose name once began with `experimental-`. That name still works.
-pub(super) const fn once_experimental(
-    name: &'static str,
-    kind: ValueKind,
-    default: &'static str,
-    help: &'static str,
-) -> OptionRow {
-    OptionRow { was_experimental: true, ..extension(name, kind, default, help) }
-}
-
 pub(super) const fn hidden(
     name: &'static str,
     kind: ValueKind,
@@ -126,7 +116,7 @@ const fn row(
     help: &'static str,
 ) -> OptionRow {
     let file = FileKey::FlagName;
-    OptionRow { name, kind, default, group, file, help: [help, ""], was_experimental: false }
+    OptionRow { name, kind, default, group, file, help: [help, ""] }
 }
 
 impl OptionRow {

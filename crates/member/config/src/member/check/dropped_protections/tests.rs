@@ -105,11 +105,17 @@ fn an_ignored_key_that_asks_for_a_protection_is_refused() {
         ("backup-url: file:///a\nbackup: {key-file: a}".into(), "encrypted backups"),
         (format!("{CLIENT}ETCD_CLIENT_CERT_AUTH: true"), "the clients' certificates"),
         (format!("{CLIENT}  audit-log: a"), "an audit log"),
-        ("audit-log: ''\nexperimental-audit-log: a".into(), "an audit log"),
+        ("experimental-audit-log: a".into(), "an audit log"),
     ] {
         let text = problems("", &format!("{FILE_URLS}{file}"));
         assert!(text.contains(expected) && text.lines().count() == 2, "{file}: {text}");
     }
+}
+
+#[test]
+fn the_audit_log_with_the_prefix_experimental_stops_the_start() {
+    assert!(problems("ETCD_EXPERIMENTAL_AUDIT_LOG=a", "").contains("an audit log"));
+    assert!(problems("--experimental-audit-log=a", "").contains("use --audit-log=a"));
 }
 
 #[test]
@@ -123,7 +129,6 @@ fn a_protection_beside_a_config_file_must_be_in_the_file_too() {
         "ETCD_TRUSTED_CA_FILE=a",
         "ETCD_PEER_CA_FILE=a",
         "--backup-key-file=a",
-        "--experimental-audit-log=a",
         "ETCD_EXPERIMENTAL_AUDIT_LOG=a",
     ] {
         assert!(problems(word, &file).contains("the config file replaces"), "{word}");
