@@ -19,8 +19,7 @@ use std::time::Duration;
 
 use crate::Origin;
 
-/// The directory with the runs of all formats. A build that knows only the first one thus sees that
-/// there is newer data.
+/// The directory with the runs of all formats.
 pub(crate) const ROOT: &str = "v1";
 /// The directory with the windows of the runs.
 const RECENT: &str = "recent";
@@ -271,16 +270,6 @@ impl Name {
         let [_, history, index] = fields(file)?;
         let origin = Origin { history: history.parse().ok()?, index: index.parse().ok()? };
         (run.origin_object(origin) == name).then_some(Self::Origin(origin))
-    }
-
-    /// Returns the first format that has this kind of object.
-    pub(crate) fn format(&self) -> u8 {
-        match self {
-            Self::Base(_) | Self::Part { .. } => 1,
-            Self::Segment(SegmentName { window: Some(_), .. }) | Self::Member(_) => 3,
-            Self::Segment(segment) if segment.first_sequence == segment.sequence => 1,
-            Self::Segment(_) | Self::Origin(_) | Self::Label(_) => 2,
-        }
     }
 }
 

@@ -12,12 +12,11 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::keys::ID_BYTES;
-use crate::names::Name;
 use crate::{Error, Keys};
 
 const MAGIC: &[u8] = b"PINTLEBK";
-/// The newest format. Each object has the oldest one that knows its kind.
-pub(crate) const FORMAT: u8 = 3;
+/// The format that is written. Objects of all earlier ones are read too.
+const FORMAT: u8 = 3;
 const PLAIN: u8 = 0;
 const ENCRYPTED: u8 = 1;
 const SALT_BYTES: usize = 32;
@@ -34,13 +33,8 @@ pub(crate) fn compress(content: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the object with this name and these frames.
-pub(crate) fn seal(keys: &Keys, name: &str, body: Vec<u8>) -> Bytes {
-    seal_as(Name::parse(name).map_or(FORMAT, |name| name.format()), keys, name, body)
-}
-
-/// Like [`seal`], for an object that builds with an older format must refuse.
-pub(crate) fn seal_as(format: u8, keys: &Keys, name: &str, mut body: Vec<u8>) -> Bytes {
-    let mut head = [MAGIC, &[format]].concat();
+pub(crate) fn seal(keys: &Keys, name: &str, mut body: Vec<u8>) -> Bytes {
+    let mut head = [MAGIC, &[FORMAT]].concat();
     match keys.first() {
         None => head.push(PLAIN),
         Some(key) => {

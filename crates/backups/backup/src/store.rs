@@ -89,12 +89,6 @@ impl Store {
         Sealed { bytes: object::seal(&self.keys(), &name, frames), name }
     }
 
-    /// Like [`Store::seal`], for an object that builds with an older format must refuse.
-    pub(crate) fn seal_as_newest(&self, name: String, content: &[u8]) -> Sealed {
-        let bytes = object::seal_as(object::FORMAT, &self.keys(), &name, object::compress(content));
-        Sealed { bytes, name }
-    }
-
     /// Returns the object of a fact. It is not encrypted, so that all members send the same bytes.
     pub(crate) fn seal_fact(fact: Fact) -> Sealed {
         let name = fact.to_string();

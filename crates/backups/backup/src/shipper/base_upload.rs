@@ -29,8 +29,6 @@ pub struct Spool {
 pub(super) struct BaseUpload {
     name: BaseName,
     manifest: Manifest,
-    /// Whether the run has windows. A build that does not know them would miss the newest entries.
-    has_windows: bool,
     /// `None` once the remaining parts are in the spool.
     source: Option<Source>,
     spool: Option<Spool>,
@@ -71,18 +69,7 @@ impl BaseUpload {
         };
         let (source, spool) = (Some(Source { image, snapshot }), options.spool.clone());
         let (spool_at, progress_at) = (Some(now + MAX_HOLD_TIME), now);
-        let has_windows = options.merging.uses_windows;
-        Self {
-            name,
-            manifest,
-            has_windows,
-            source,
-            spool,
-            spool_at,
-            progress_at,
-            uploaded: 0,
-            unsent: None,
-        }
+        Self { name, manifest, source, spool, spool_at, progress_at, uploaded: 0, unsent: None }
     }
 
     pub(super) fn parts(&self) -> u64 {
@@ -144,8 +131,7 @@ impl BaseUpload {
     fn object(&self, store: &Store, number: u64) -> Result<Sealed, Error> {
         let Self { name, manifest, .. } = self;
         if number == manifest.parts() {
-            let seal = if self.has_windows { Store::seal_as_newest } else { Store::seal };
-            return Ok(seal(store, name.to_string(), &manifest.encode()));
+            return Ok(store.seal(name.to_string(), &manifest.encode()));
         }
         let Some(Source { image, snapshot }) = &self.source else {
             let spool = self.spool.as_ref().expect("only a spool replaces the source");
