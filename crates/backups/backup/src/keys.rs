@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use pintle_goformat::FileText;
 use sha2::{Digest as _, Sha256};
 
 const KEY_BYTES: usize = 32;
@@ -56,13 +57,7 @@ impl Keys {
 
     /// Parses lines of 64 hexadecimal digits. Empty lines and those after `#` are skipped.
     pub fn parse(bytes: &[u8]) -> Result<Self, KeysError> {
-        // Without its zero bytes, ASCII in UTF-16 is ASCII.
-        let (is_utf16, bytes) = match bytes {
-            [0xff, 0xfe, rest @ ..] | [0xfe, 0xff, rest @ ..] => (true, rest),
-            [0xef, 0xbb, 0xbf, rest @ ..] | rest => (false, rest),
-        };
-        let bytes: Vec<u8> = bytes.iter().copied().filter(|byte| !is_utf16 || *byte != 0).collect();
-        let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
+        let text = FileText::decode(bytes).text.replace("\r\n", "\n");
         let lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let keys =

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use pintle_cli::{Flags, did_you_mean};
 use pintle_client::split_endpoints;
+use pintle_goformat::FileText;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::global_flags::GLOBAL_FLAGS;
@@ -63,22 +64,23 @@ impl Contexts {
     /// Reads the file of this user. A missing one has no contexts.
     pub(crate) fn read(context: &Context) -> Result<Contexts, Error> {
         let Some(path) = file_path(context) else { return Ok(Contexts::default()) };
-        let text = match fs::read(&path) {
-            Ok(text) => text,
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Contexts { path, ..Contexts::default() });
             }
             Err(error) => return Err(failed(&path, pintle_goformat::os_error_text(&error))),
         };
-        let text = String::from_utf8(text).map_err(|_| failed(&path, "save it as UTF-8"))?;
-        let mut contexts = Contexts::parse(&text).map_err(|error| failed(&path, error))?;
+        let file = FileText::decode(&bytes);
+        let text = file.valid().map_err(|error| failed(&path, error))?;
+        let mut contexts = Contexts::parse(text).map_err(|error| failed(&path, error))?;
         contexts.path = path;
         Ok(contexts)
     }
 
     fn parse(text: &str) -> Result<Contexts, String> {
-        // Editors add a byte-order mark and tabs, and web pages spaces of another kind.
-        let text = text.trim_start_matches('\u{feff}').replace('\t', "    ").replace('\u{a0}', " ");
+        // Editors add tabs, and web pages spaces of another kind.
+        let text = text.replace('\t', "    ").replace('\u{a0}', " ");
         let options = serde_saphyr::options! { with_snippet: false };
         let contexts: Option<Contexts> = serde_saphyr::from_str_with_options(&text, options)
             .map_err(|error| error.to_string())?;

@@ -1,6 +1,7 @@
 //! The file of `AWS_SHARED_CREDENTIALS_FILE`, with the keys of one or more profiles.
 
 use object_store::aws::AmazonS3ConfigKey as Key;
+use pintle_goformat::FileText;
 
 const NAMES: [(&str, Key); 3] = [
     ("aws_access_key_id", Key::AccessKeyId),
@@ -11,7 +12,7 @@ const NAMES: [(&str, Key); 3] = [
 /// Returns the options of the client for a profile. No error quotes the file.
 pub(crate) fn read(path: &str, profile: &str) -> Result<Vec<(Key, String)>, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))?;
-    let login = parse(&String::from_utf8_lossy(&bytes), profile);
+    let login = parse(&FileText::decode(&bytes).text, profile);
     match NAMES[..2].iter().find(|(_, key)| login.iter().all(|(found, _)| found != key)) {
         Some((name, _)) => Err(format!("{path} has no {name} for the profile {profile:?}")),
         None => Ok(login),
@@ -20,7 +21,7 @@ pub(crate) fn read(path: &str, profile: &str) -> Result<Vec<(Key, String)>, Stri
 
 fn parse(text: &str, profile: &str) -> Vec<(Key, String)> {
     let (mut login, mut is_wanted) = (Vec::new(), false);
-    for line in text.trim_start_matches('\u{feff}').split(['\n', '\r']).map(str::trim) {
+    for line in text.split(['\n', '\r']).map(str::trim) {
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_wanted = section.trim() == profile;
         } else if let Some((name, value)) = line.split_once('=').filter(|_| is_wanted) {
@@ -39,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_profile_is_found_in_a_file_as_editors_save_it() {
-        let text = "\u{feff}[other]\r\naws_access_key_id=x\r\n[ mine ] # a comment\r\n\
+        let text = "[other]\r\naws_access_key_id=x\r\n[ mine ] # a comment\r\n\
                     # aws_session_token = old\r\nAWS_ACCESS_KEY_ID = \"id\" ; a comment\r\n\
                     aws_secret_access_key=a+b=\r\naws_session_token =\r\n\
                     [last]\raws_access_key_id=y";

@@ -9,6 +9,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use object_store::client::{HttpClient, HttpRequestBody};
 use object_store::gcp::GcpCredential;
 use object_store::{CredentialProvider, Error};
+use pintle_goformat::FileText;
 use pintle_urltext::percent_encode;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -142,10 +143,11 @@ impl std::fmt::Debug for ExternalAccount {
     }
 }
 
-/// Returns the text of a file, without a byte-order mark and the spaces around it.
+/// Returns the text of a file, without the spaces around it.
 fn read_text(path: &str) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(|it| format!("cannot read {path}: {it}"))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    let bytes = std::fs::read(path).map_err(|it| format!("cannot read {path}: {it}"))?;
+    let file = FileText::decode(&bytes);
+    Ok(file.valid().map_err(|it| format!("cannot read {path}: {it}"))?.trim().to_owned())
 }
 
 fn parse_json(text: &str) -> Option<Value> {

@@ -4,11 +4,8 @@
 //! files for other versions can be loaded. Keys match in any letter case, as in Go's decoder.
 
 use std::borrow::Cow;
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt as _;
 
-use pintle_cli::NOT_UTF8;
-use pintle_goformat::{GoDuration, quoted};
+use pintle_goformat::{FileText, GoDuration, InvalidText};
 use serde_json::{Map, Value as Json};
 
 use super::old_settings::OldSetting;
@@ -31,42 +28,21 @@ pub fn read(bytes: &[u8]) -> Settings {
     }
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte-order mark. The error shows the first invalid line, because
-/// its option would have a wrong value.
+/// Returns the text of a file. The error shows the first invalid line, because its option would
+/// have a wrong value.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Finding> {
-    let text = match bytes {
-        [0xff, 0xfe, units @ ..] => utf16(units, u16::from_le_bytes)?.into(),
-        [0xfe, 0xff, units @ ..] => utf16(units, u16::from_be_bytes)?.into(),
-        _ => str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
-            let before = &bytes[..error.valid_up_to()];
-            let start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-            let line = bytes[start..].split(|byte| *byte == b'\n').next().unwrap_or_default();
-            let line = quoted(OsStr::from_bytes(line.trim_suffix(b"\r")));
-            let lines = before.iter().filter(|byte| **byte == b'\n').count();
-            decode_error(lines, &format!("{NOT_UTF8}: {line}"))
-        })?,
-    };
-    match text.find('\0') {
-        Some(zero) => Err(decode_error(text[..zero].matches('\n').count(), "a zero byte")),
-        None => Ok(text),
+    let file = FileText::decode(bytes);
+    if let Err(InvalidText { line }) = file.valid() {
+        let shown = file.text.lines().nth(line - 1).unwrap_or_default();
+        return Err(decode_error(line, &format!("invalid characters: {shown:?}")));
+    }
+    match file.text.lines().position(|line| line.contains('\0')) {
+        Some(before) => Err(decode_error(before + 1, "a zero byte")),
+        None => Ok(file.text),
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Finding> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    // An odd byte at the end becomes an unpaired surrogate, which is refused.
-    let units = pairs.iter().map(|pair| unit(*pair)).chain(rest.iter().map(|_| 0xd800));
-    let mut text = String::new();
-    for letter in char::decode_utf16(units) {
-        text.push(
-            letter.map_err(|_| decode_error(text.matches('\n').count(), "not valid UTF-16"))?,
-        );
-    }
-    Ok(text)
-}
-
-fn decode_error(lines_before: usize, reason: &str) -> Finding {
-    let line = lines_before + 1;
+fn decode_error(line: usize, reason: &str) -> Finding {
     Finding::new(format!("error converting YAML to JSON: yaml: line {line}: {reason}"))
         .at_line(u64::try_from(line).ok())
         .with_advice(Some("save the file as UTF-8".to_owned()))

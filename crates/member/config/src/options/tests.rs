@@ -206,15 +206,15 @@ fn refuses_a_file_in_another_encoding_with_the_line() {
     let latin = refused(b"name: a\r\ndata-dir: donn\xe9es\r\nwal-dir: w\r\n");
     assert_eq!(
         latin.text,
-        "error converting YAML to JSON: yaml: line 2: not valid UTF-8: \"data-dir: donn\\xE9es\""
+        "error converting YAML to JSON: yaml: line 2: invalid characters: \"data-dir: donn�es\""
     );
     assert_eq!((latin.line, latin.advice.as_deref()), (Some(2), Some("save the file as UTF-8")));
-    assert!(refused(b"\xe9").text.ends_with("line 1: not valid UTF-8: \"\\xE9\""));
+    assert!(refused(b"\xe9").text.ends_with("line 1: invalid characters: \"�\""));
     // UTF-16 without a byte-order mark, an odd number of bytes, an unpaired surrogate, and UTF-32.
     for (bytes, reason) in [
         (&b"n\0a\0m\0e\0:\0 \0a\0"[..], "line 1: a zero byte"),
-        (b"\xff\xfea\0\n\0b", "line 2: not valid UTF-16"),
-        (b"\xfe\xff\xd8\x00\0a", "line 1: not valid UTF-16"),
+        (b"\xff\xfea\0\n\0b", "line 2: invalid characters: \"�\""),
+        (b"\xfe\xff\xd8\x00\0a", "line 1: invalid characters: \"�a\""),
         (b"\xff\xfe\0\0a\0\0\0", "line 1: a zero byte"),
     ] {
         let refused = refused(bytes);

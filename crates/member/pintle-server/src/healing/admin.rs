@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use pintle_client::{ClusterClient, Error, User};
 use pintle_config::MemberConfig;
+use pintle_goformat::FileText;
 use pintle_net::{ClientTls, TlsInfo, Url};
 use pintle_node::rejoin::{MemberList, Quorum};
 use pintle_node::{Member, MemberId};
@@ -341,12 +342,13 @@ fn explain(error: Error) -> String {
     }
 }
 
-/// Returns the line in a file, without a byte-order mark and line endings.
+/// Returns the line in a file, without line endings.
 fn read_password(file: &Path) -> Result<String, String> {
     let failed = |problem: String| format!("--join-password-file {}: {problem}", file.display());
-    let text = std::fs::read(file).map_err(|error| failed(error.to_string()))?;
-    let text = String::from_utf8(text).unwrap_or_default();
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let bytes = std::fs::read(file).map_err(|error| failed(error.to_string()))?;
+    let text = FileText::decode(&bytes);
+    let line = text.valid().map_err(|error| failed(error.to_string()))?;
+    let password = line.trim_end_matches(['\r', '\n']);
     match password.is_empty() || password.contains(['\n', '\0']) {
         true => Err(failed("it must have one line with the password, in UTF-8".to_owned())),
         false => Ok(password.to_owned()),
@@ -406,7 +408,7 @@ mod tests {
         for text in ["two words ", "two words \n", "\u{feff}two words \r\n\r\n"] {
             assert_eq!(read(text.as_bytes()).unwrap(), "two words ");
         }
-        for bytes in [&b"\n"[..], b"one\ntwo\n", b"\xff\xfea\0", b"a\0b\0"] {
+        for bytes in [&b"\n"[..], b"one\ntwo\n", b"\xe9", b"a\0b\0"] {
             assert!(read(bytes).unwrap_err().starts_with("--join-password-file /"));
         }
     }

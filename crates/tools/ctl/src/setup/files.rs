@@ -6,6 +6,8 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use pintle_goformat::FileText;
+
 use super::at;
 use crate::Error;
 
@@ -53,7 +55,9 @@ pub(super) fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Error>
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Error> {
-    Ok(fs::read_to_string(path).map_err(at(path))?.trim_start_matches('\u{feff}').to_owned())
+    let bytes = fs::read(path).map_err(at(path))?;
+    let text = FileText::decode(&bytes).valid().map(str::to_owned);
+    text.map_err(|error| Error::failed(format!("{}: {error}", path.display())))
 }
 
 /// Returns the sorted names of the directories in one, without hidden ones.
@@ -91,5 +95,5 @@ pub(super) fn read_all(dir: &Path) -> Result<Files, Error> {
 /// Returns the text of a file, which is empty if the file is missing.
 pub(super) fn text_of(files: &Files, path: &str) -> String {
     let bytes = files.get(path).map_or(&[][..], Vec::as_slice);
-    String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').to_owned()
+    FileText::decode(bytes).text.into_owned()
 }

@@ -5,14 +5,14 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use encoding_rs_io::DecodeReaderBytesBuilder;
 use pintle_cli::program::shell_words;
+use pintle_goformat::FileText;
 use pintle_print::finding::{Finding, Severity};
 
 use super::server_report::{REFUSED, ServerReport};
@@ -90,10 +90,8 @@ pub(super) fn split_at_zeros(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn check_file(path: &Path) -> io::Result<Vec<Finding>> {
-    let mut bytes = Vec::new();
-    let mut decoder = DecodeReaderBytesBuilder::new();
-    decoder.strip_bom(true).build(fs::File::open(path)?).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
+    let bytes = fs::read(path)?;
+    let text = FileText::decode(&bytes).text;
     // A continued line goes on after a comment, but ends at an empty line.
     let kept = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
     let text = (Vec::from_iter(kept).join("\n") + "\n").replace("\\\n", " ");
