@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use pintle_goformat::FileText;
 use sha2::{Digest as _, Sha256};
 
@@ -82,11 +83,7 @@ impl Keys {
 
 impl Key {
     fn parse(line: &str) -> Option<Self> {
-        let digits: Vec<u32> =
-            line.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
-        let bytes: Vec<u8> =
-            digits.as_chunks().0.iter().map(|[high, low]| (high << 4 | low) as u8).collect();
-        bytes.try_into().ok().filter(|_| digits.len() == 2 * KEY_BYTES).map(Self)
+        HEXLOWER_PERMISSIVE.decode(line.as_bytes()).ok()?.try_into().ok().map(Self)
     }
 
     /// Returns a number that tells a wrong key from a damaged object, and nothing of the key.

@@ -4,28 +4,29 @@
 //! TCP if a response is truncated. Addresses are resolved by the system, which also reads
 //! `/etc/hosts`.
 //!
-//! Files in reading order: `resolv_conf`, `message`, `lookup`.
+//! Files in reading order: `settings`, `message`, `lookup`.
 
 mod lookup;
 mod lookup_threads;
 mod message;
-mod resolv_conf;
+mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use hickory_proto::rr::rdata::SRV;
+use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 pub use lookup::{DnsLookup, SystemDns};
 use message::{Query, Response};
-use resolv_conf::ResolvConf;
+use settings::Settings;
 
 /// Largest UDP response, which is also announced to servers.
 const UDP_BYTES: u16 = 1232;
@@ -72,19 +73,19 @@ pub enum DnsError {
 /// Looks up SRV records.
 #[derive(Debug, Clone)]
 pub struct SrvResolver {
-    config: ResolvConf,
+    config: Settings,
 }
 
 impl SrvResolver {
     /// Returns a resolver with the servers of `/etc/resolv.conf`, or localhost if it has none.
     pub fn system() -> SrvResolver {
-        let text = std::fs::read_to_string(Path::new("/etc/resolv.conf")).unwrap_or_default();
-        SrvResolver { config: ResolvConf::read(&text) }
+        let file = std::fs::read(Path::new("/etc/resolv.conf")).unwrap_or_default();
+        SrvResolver { config: Settings::read(&file) }
     }
 
     /// Returns a resolver that asks each of these servers once, with this timeout.
     pub fn with_servers(servers: Vec<SocketAddr>, timeout: Duration) -> SrvResolver {
-        SrvResolver { config: ResolvConf { servers, timeout, ..ResolvConf::default() } }
+        SrvResolver { config: Settings { servers, timeout, attempts: 1, ..Settings::read(b"") } }
     }
 
     /// Looks up a name such as `_etcd-server._tcp.example.com`. Returns at least one record; they
@@ -112,9 +113,11 @@ impl SrvResolver {
     /// Returns the names of an address in the DNS. `None` if the lookup fails.
     pub(crate) async fn names_of(&self, address: IpAddr) -> Option<Vec<String>> {
         for &server in &self.config.servers {
-            let query = Query::ptr(random_id(), address)?;
+            let query = Query::new(address.into(), RecordType::PTR);
             match timeout(self.config.timeout, query_server(server, &query)).await {
-                Ok(Ok(Response::Names(names))) => return Some(names),
+                Ok(Ok(Response::Records(records))) => {
+                    return Some(records.iter().filter_map(pointer).collect());
+                }
                 Ok(Ok(Response::NotFound)) => return None,
                 _ => {}
             }
@@ -126,14 +129,16 @@ impl SrvResolver {
         let mut last = DnsError::Name(name.to_owned());
         for _ in 0..self.config.attempts {
             for &server in &self.config.servers {
-                let query = Query::srv(random_id(), fqdn);
-                let query = query.ok_or_else(|| DnsError::Name(name.to_owned()))?;
+                let fqdn = Name::from_ascii(fqdn).map_err(|_| DnsError::Name(name.to_owned()))?;
+                let query = Query::new(fqdn, RecordType::SRV);
                 let name = name.to_owned();
                 let result = timeout(self.config.timeout, query_server(server, &query)).await;
                 let reason = match result.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
-                    Ok(Response::Records(records)) => return Ok(records),
+                    Ok(Response::Records(records)) => {
+                        return Ok(records.iter().filter_map(srv_record).collect());
+                    }
                     Ok(Response::NotFound) => return Err(DnsError::NotFound { name, server }),
-                    Ok(Response::Names(_) | Response::ServerFailure | Response::Truncated) => {
+                    Ok(Response::ServerFailure | Response::Truncated) => {
                         "server misbehaving".to_owned()
                     }
                     Err(reason) => reason,
@@ -148,14 +153,18 @@ impl SrvResolver {
 /// Returns the names of an address in `/etc/hosts`.
 pub(crate) fn names_in_hosts_file(address: IpAddr) -> Vec<String> {
     let hosts = std::fs::read(Path::new("/etc/hosts")).unwrap_or_default();
-    resolv_conf::names_in_hosts(&String::from_utf8_lossy(&hosts), address)
+    settings::names_in_hosts(&String::from_utf8_lossy(&hosts), address)
 }
 
-/// Returns an unpredictable query id, which an attacker has to guess to forge a response.
-fn random_id() -> u16 {
-    // The keys of hash maps come from the operating system's random numbers.
-    let [first, second, ..] = RandomState::new().build_hasher().finish().to_be_bytes();
-    u16::from_be_bytes([first, second])
+fn srv_record(record: &RData) -> Option<SrvRecord> {
+    let RData::SRV(SRV { priority, weight, port, target, .. }) = record else { return None };
+    let target = settings::domain(&target.to_ascii());
+    Some(SrvRecord { priority: *priority, weight: *weight, port: *port, target })
+}
+
+fn pointer(record: &RData) -> Option<String> {
+    let RData::PTR(name) = record else { return None };
+    Some(settings::domain(&name.to_ascii()))
 }
 
 async fn query_server(server: SocketAddr, query: &Query) -> Result<Response, String> {
@@ -173,7 +182,7 @@ async fn query_udp(server: SocketAddr, query: &Query) -> io::Result<Response> {
     };
     let socket = UdpSocket::bind(any).await?;
     socket.connect(server).await?;
-    socket.send(query.bytes()).await?;
+    socket.send(&query.bytes()).await?;
     let mut buffer = [0; UDP_BYTES as usize];
     loop {
         let length = socket.recv(&mut buffer).await?;
@@ -186,9 +195,9 @@ async fn query_udp(server: SocketAddr, query: &Query) -> io::Result<Response> {
 
 async fn query_tcp(server: SocketAddr, query: &Query) -> io::Result<Response> {
     let mut stream = TcpStream::connect(server).await?;
-    let length = u16::try_from(query.bytes().len()).map_err(io::Error::other)?;
-    let message = [&length.to_be_bytes(), query.bytes()].concat();
-    stream.write_all(&message).await?;
+    let message = query.bytes();
+    let length = u16::try_from(message.len()).map_err(io::Error::other)?;
+    stream.write_all(&[&length.to_be_bytes(), &message[..]].concat()).await?;
     let length = stream.read_u16().await?;
     let mut bytes = vec![0; usize::from(length)];
     stream.read_exact(&mut bytes).await?;

@@ -1,4 +1,4 @@
-//! URLs, listeners, the dialer, TLS, connection limits and SRV lookups.
+//! URLs, listeners, the dialer with its HTTP client, TLS, connection limits and SRV lookups.
 //!
 //! Listen and advertise addresses are configured as URLs. This crate parses them with the rules and
 //! error texts of etcd, and turns listen URLs into sockets.
@@ -16,11 +16,11 @@
 //! https, a `host:port` and no path; a connection holds its permit until it is dropped; the file of
 //! a unix socket is removed with its listener.
 //!
-//! This crate does not depend on members or option names. Of HTTP, it knows only what proxies need.
+//! This crate does not depend on members or option names. Of HTTP, it has only a client.
 //!
 //! Files in reading order: `url`, `percent_encoding`, `address_check`, `initial_cluster`,
 //! `advertised_urls`, `connection_limit`, `listener`, `accept_loop`, `stream`, `tls/`, `dialer`,
-//! `default_host`, `dns/`.
+//! `http1_connection`, `default_host`, `dns/`.
 
 mod accept_loop;
 mod address_check;
@@ -29,6 +29,7 @@ mod connection_limit;
 mod default_host;
 mod dialer;
 mod dns;
+mod http1_connection;
 mod initial_cluster;
 mod listener;
 mod local_dialer;
@@ -49,6 +50,7 @@ pub use connection_limit::{
 pub use default_host::default_host;
 pub use dialer::{Dialer, Proxies, connect_tcp, loggable_proxy_url, machine_answers};
 pub use dns::{DnsError, DnsLookup, SrvRecord, SrvResolver, SystemDns};
+pub use http1_connection::Http1Connection;
 pub use initial_cluster::InitialCluster;
 pub use listener::{
     BindError, BoundSocket, Connection, Listener, LocalAddress, SocketOptions, set_tcp_options,

@@ -24,6 +24,7 @@ mod watch_permission;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use pintle_node::{AuthInfo, Error, Node, Rejected, RequiredPermission};
 use pintle_proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use pintle_state::Reply;
@@ -173,8 +174,7 @@ fn token_text(credentials: &Credentials) -> Option<&str> {
 
 /// Returns the first six bytes of the token's SHA-256 in hexadecimal, which is safe to log.
 fn token_fingerprint(token: &str) -> String {
-    let digest = Sha256::digest(token);
-    digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&Sha256::digest(token)[..6])
 }
 
 /// Checks callers against the users and roles of a member.

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use pintle_env::nanos;
 use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::{
@@ -151,11 +152,7 @@ impl TraceContext {
 
 /// Decodes lower-case hexadecimal digits.
 fn parse_hex(text: &str, bytes: usize) -> Option<Bytes> {
-    let is_valid = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    if text.len() != bytes * 2 || !text.bytes().all(is_valid) {
-        return None;
-    }
-    (0..bytes).map(|at| u8::from_str_radix(text.get(at * 2..at * 2 + 2)?, 16).ok()).collect()
+    HEXLOWER.decode(text.as_bytes()).ok().filter(|it| it.len() == bytes).map(Bytes::from)
 }
 
 /// Returns whether a new trace is sampled. Only its id decides, so that all members agree.

@@ -23,6 +23,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use pintle_api::{BackupHandlers, Services};
 use pintle_backup::{Buffer, Directory, Identity, Keys, RunId, Store};
 use pintle_config::MemberConfig;
@@ -193,7 +194,7 @@ fn hash_of_place(url: &TargetUrl) -> String {
 }
 
 fn short_hash(text: &str) -> String {
-    Sha256::digest(text)[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&Sha256::digest(text)[..8])
 }
 
 fn new_runtime() -> std::io::Result<tokio::runtime::Runtime> {

@@ -10,6 +10,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use pintle_client::User;
 use tokio::time::Instant;
 
@@ -63,7 +64,7 @@ impl Logins {
     ) -> Result<Ticket, Error> {
         let id = match is_shared {
             true => token.clone(),
-            false => random_bytes(16)?.iter().map(|byte| format!("{byte:02x}")).collect(),
+            false => HEXLOWER.encode(&random_bytes(16)?),
         };
         let mask = random_bytes(user.password.len().next_multiple_of(MASK_BLOCK_BYTES))?;
         let own = self.0.iter().filter(|(_, entry)| entry.user_name == user.name);

@@ -22,6 +22,7 @@ mod survey;
 
 use std::path::Path;
 
+use data_encoding::HEXLOWER;
 use pintle_cli::program::Program;
 use sha2::{Digest as _, Sha256};
 
@@ -55,13 +56,9 @@ fn random_hex<const BYTES: usize>() -> Result<String, Error> {
     let mut bytes = [0; BYTES];
     getrandom::fill(&mut bytes)
         .map_err(|error| Error::failed(format!("no random numbers: {error}")))?;
-    Ok(hex(&bytes))
+    Ok(HEXLOWER.encode(&bytes))
 }
 
 fn sha256(bytes: impl AsRef<[u8]>) -> String {
-    hex(&Sha256::digest(bytes))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&Sha256::digest(bytes))
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use data_encoding::HEXUPPER;
 use pintle_net::{CertificateInfo, OutdatedReason, Url, needs_renewal};
 use pintle_print::finding::Finding;
 use pintle_proto::pintlepb::{ClientCertificate, ReportResponse};
@@ -84,7 +85,7 @@ fn describe_clients(certificates: &[&ClientCertificate], now: i64) -> Option<Str
             days => format!("expires in {days} days"),
         };
         // The certificate of a client of the gateway has no name.
-        let serial = String::from_iter(it.serial.iter().map(|byte| format!("{byte:02X}")));
+        let serial = HEXUPPER.encode(&it.serial);
         let name = match it.name.as_str() {
             "" => format!("the serial number {serial}"),
             name => format!("{name:?}"),

@@ -6,14 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use pintle_api::{text_response, typed_response};
-use pintle_net::{ClientTls, Dialer, Url};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use pintle_net::{ClientTls, Dialer, Http1Connection};
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_BYTES: u64 = 32 << 20;
 
 /// Returns the metrics of a member.
 pub(crate) async fn response(
@@ -29,29 +27,17 @@ pub(crate) async fn response(
     };
     let fetched = async {
         let url = pintle_client::endpoint_url(&text).map_err(io::Error::other)?;
-        fetch(&url, tls).await
+        // etcd's proxy uses HTTPS_PROXY only for gRPC.
+        let dialer = Dialer { tls: Some(Arc::clone(tls)), ..Dialer::default() };
+        let request = Request::get("/metrics").body(String::new()).map_err(io::Error::other)?;
+        Http1Connection::open(dialer, url).await?.send(request, TIMEOUT, TIMEOUT).await
     };
     match timeout(TIMEOUT, fetched).await {
-        Ok(Ok(body)) => typed_response(StatusCode::OK, "text/plain; version=0.0.4", body),
+        Ok(Ok(metrics)) => {
+            typed_response(StatusCode::OK, "text/plain; version=0.0.4", metrics.into_body())
+        }
         Ok(Err(_)) | Err(_) => {
             text_response(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error\n")
         }
     }
-}
-
-/// Fetches the metrics by HTTP/1.0. Its responses are not chunked and end when the connection is
-/// closed.
-async fn fetch(url: &Url, tls: &Arc<ClientTls>) -> io::Result<Vec<u8>> {
-    // etcd's proxy uses HTTPS_PROXY only for gRPC.
-    let dialer = Dialer { tls: Some(Arc::clone(tls)), ..Dialer::default() };
-    let mut stream = dialer.connect(url).await?;
-    let host = url.address();
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {host}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut response = Vec::new();
-    stream.take(MAX_BYTES).read_to_end(&mut response).await?;
-    let head = response.windows(4).position(|at| at == b"\r\n\r\n");
-    let head = head.ok_or(io::ErrorKind::InvalidData)?;
-    Ok(response.split_off(head + 4))
 }

@@ -1,22 +1,19 @@
-//! HTTP/1.1 for `object_store`, on hyper and the dialer of `net`. It owns the timeouts.
+//! HTTP/1.1 for `object_store`, on the connections of `net`. It owns the timeouts.
 
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST};
 use http::uri::{Authority, Scheme, Uri};
-use http::{HeaderValue, Method, Response};
-use http_body_util::BodyExt as _;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use http::{HeaderValue, Method};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpService,
 };
-use pintle_net::{ClientTls, Dialer, Proxies, TlsInfo, Url};
+use pintle_net::{ClientTls, Dialer, Http1Connection, Proxies, TlsInfo, Url};
 use tokio::time::{Instant, timeout};
 
 use super::xml::{check_listing, without_stray_names};
@@ -31,14 +28,20 @@ const MIN_BYTES_PER_SECOND: u64 = 100_000;
 /// and a busy one would stay at the old server after the store's name has moved.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
-type Sender = SendRequest<HttpRequestBody>;
+/// An unused connection.
+#[derive(Debug)]
+struct Idle {
+    /// The URL of the server, and whether the connection has a proxy.
+    way: (Url, bool),
+    connection: Http1Connection<HttpRequestBody>,
+    opened_at: Instant,
+}
 
 /// A client with its unused connections. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Connector {
     dialer: Dialer,
-    /// Each with the address of its server, and the time at which it was opened.
-    idle: Arc<Mutex<Vec<(Url, Sender, Instant)>>>,
+    idle: Arc<Mutex<Vec<Idle>>>,
 }
 
 impl Connector {
@@ -52,16 +55,27 @@ impl Connector {
         Ok(Self { dialer, idle: Arc::default() })
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(Url, Sender, Instant)>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take_idle(&self, server: &Url) -> Option<(Sender, Instant)> {
-        let mut idle = self.idle();
-        idle.retain(|(_, sender, since)| !sender.is_closed() && since.elapsed() < MAX_AGE);
-        let at = idle.iter().rposition(|(known, ..)| known == server)?;
-        let (_, sender, opened_at) = idle.remove(at);
-        Some((sender, opened_at))
+    /// Returns an unused connection to the server, or else a new one.
+    async fn connection_to(&self, server: Url, dialer: Dialer) -> Result<Idle, HttpError> {
+        let way = (server.clone(), dialer.proxies.apply_to(&server));
+        {
+            let mut idle = self.idle();
+            idle.retain(|it| !it.connection.is_closed() && it.opened_at.elapsed() < MAX_AGE);
+            if let Some(at) = idle.iter().rposition(|it| it.way == way) {
+                return Ok(idle.remove(at));
+            }
+        }
+        let Ok(opened) = timeout(CONNECT_TIMEOUT, Http1Connection::open(dialer, server)).await
+        else {
+            let text = format!("the server has not answered within {CONNECT_TIMEOUT:?}");
+            return Err(HttpError::new_boxed(HttpErrorKind::Timeout, text.into()));
+        };
+        let connection = opened.map_err(|error| HttpError::new(HttpErrorKind::Connect, error))?;
+        Ok(Idle { way, connection, opened_at: Instant::now() })
     }
 
     /// Returns the dialer for a request. A proxy must not see the credentials from a metadata
@@ -86,17 +100,6 @@ fn is_for_metadata_service(server: &Url, request: &HttpRequest) -> bool {
     has_address || has_header("metadata") || has_header("metadata-flavor")
 }
 
-async fn open(
-    dialer: &Dialer,
-    server: &Url,
-) -> Result<Sender, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = dialer.connect(server).await?;
-    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // Its error is that of the request, too.
-    tokio::spawn(async move { drop(connection.await) });
-    Ok(sender)
-}
-
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
@@ -108,39 +111,24 @@ impl HttpService for Connector {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let server = address_request(&mut request)?;
         let dialer = self.dialer_for(&server, &request);
-        dialer.address_request(&server, &mut request);
-        let (mut sender, opened_at) = match self.take_idle(&server) {
-            Some(connection) => connection,
-            None => {
-                let opened =
-                    within(CONNECT_TIMEOUT, HttpErrorKind::Connect, open(&dialer, &server));
-                (opened.await?, Instant::now())
-            }
-        };
+        let mut idle = self.connection_to(server, dialer).await?;
         let is_listing = is_listing(&request);
         let sending = request.body().content_length() as u64 / MIN_BYTES_PER_SECOND;
         let limit = RESPONSE_TIMEOUT + Duration::from_secs(sending);
-        let exchange = async {
-            sender.ready().await?;
-            sender.send_request(request).await
-        };
-        let (head, mut body) = within(limit, HttpErrorKind::Request, exchange).await?.into_parts();
-        let mut content = Vec::new();
-        while let Some(frame) = within(RESPONSE_TIMEOUT, HttpErrorKind::Request, async {
-            body.frame().await.transpose()
-        })
-        .await?
-        {
-            content.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
-        }
-        self.idle().push((server, sender, opened_at));
-        if is_listing && head.status.is_success() {
-            let page = String::from_utf8_lossy(&content);
+        let sent = idle.connection.send(request, limit, RESPONSE_TIMEOUT).await;
+        // `object_store` retries by the kind of an error.
+        let mut response = sent.map_err(|error| match error.kind() {
+            ErrorKind::TimedOut => HttpError::new(HttpErrorKind::Timeout, error),
+            _ => HttpError::new(HttpErrorKind::Request, error),
+        })?;
+        self.idle().push(idle);
+        if is_listing && response.status().is_success() {
+            let page = String::from_utf8_lossy(response.body());
             check_listing(&page)
                 .map_err(|text| HttpError::new_boxed(HttpErrorKind::Request, text.into()))?;
-            content = without_stray_names(&page).into();
+            *response.body_mut() = without_stray_names(&page).into();
         }
-        Ok(Response::from_parts(head, Bytes::from(content).into()))
+        Ok(response.map(Into::into))
     }
 }
 
@@ -167,21 +155,6 @@ fn address_request(request: &mut HttpRequest) -> Result<Url, HttpError> {
     Url::parse(&server).map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
 }
 
-/// Runs a part of a request, whose errors are of this kind. `object_store` retries by the kind.
-async fn within<T, E: Into<Box<dyn std::error::Error + Send + Sync>>>(
-    limit: Duration,
-    kind: HttpErrorKind,
-    work: impl Future<Output = Result<T, E>>,
-) -> Result<T, HttpError> {
-    match timeout(limit, work).await {
-        Ok(result) => result.map_err(|error| HttpError::new_boxed(kind, error.into())),
-        Err(_) => {
-            let text = format!("the server has not answered within {limit:?}");
-            Err(HttpError::new_boxed(HttpErrorKind::Timeout, text.into()))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -204,7 +177,7 @@ mod tests {
         for _ in 0..2 {
             let request = http::Request::get(&url).body(HttpRequestBody::empty()).unwrap();
             connector.call(request).await.unwrap();
-            times.push(connector.idle()[0].2);
+            times.push(connector.idle()[0].opened_at);
         }
         assert_eq!(times[0], times[1]);
     }

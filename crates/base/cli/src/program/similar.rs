@@ -1,12 +1,7 @@
 //! Suggests commands for an unknown name.
 
-use crate::similar::edit_distance;
-
-/// The largest distance of a suggestion.
+/// The largest Levenshtein distance of a suggestion, as in etcdctl.
 const MAX_DISTANCE: usize = 2;
-
-/// Two swapped characters count as two edits, as in etcdctl (the Levenshtein distance).
-const SWAP_COST: usize = 2;
 
 /// Returns the names that begin with the word, or differ from it in at most two characters. Letter
 /// case does not matter.
@@ -14,7 +9,7 @@ pub fn similar_names(word: &str, names: impl Iterator<Item = &'static str>) -> V
     let word = word.to_lowercase();
     let is_similar = |name: &&str| {
         let name = name.to_lowercase();
-        name.starts_with(&word) || edit_distance(&word, &name, SWAP_COST) <= MAX_DISTANCE
+        name.starts_with(&word) || strsim::levenshtein(&word, &name) <= MAX_DISTANCE
     };
     names.filter(is_similar).collect()
 }

@@ -138,9 +138,9 @@ async fn opens_a_tunnel_by_socks5() {
         [(greeting, b"\x05\x02"), (login, b"\x01\x00"), (request, b"\x05\x00\x00\x03\x01a\0\0hi")];
     assert_eq!(through("socks5h", &exchanges).await.as_deref(), Ok("hi"));
     let read = through("socks5", &[(greeting, b"\x05\x02"), (login, b"\x01\x01")]).await;
-    assert_eq!(read, Err("proxy ADDRESS: it has refused the user name or the password".into()));
+    assert_eq!(read, Err("proxy ADDRESS: Password auth failure, code: 1".into()));
     let read = through("socks5", &[(greeting, b"\x05\x00"), (request, b"\x05\x05\x00\x01")]).await;
-    assert_eq!(read, Err("proxy ADDRESS: it has refused the connection: SOCKS code 5".into()));
+    assert_eq!(read, Err("proxy ADDRESS: Connection refused".into()));
 }
 
 #[tokio::test]

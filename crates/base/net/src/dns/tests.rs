@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use hickory_proto::rr::{Name, RecordType};
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, UdpSocket};
@@ -154,17 +155,26 @@ async fn a_silent_server_times_out() {
     assert_eq!(error.to_string(), format!("lookup {NAME} on {at}: i/o timeout"));
 }
 
+fn query() -> Query {
+    Query::new(Name::from_ascii("a.example.").expect("a valid name"), RecordType::SRV)
+}
+
+#[test]
+fn a_response_may_have_another_letter_case_and_be_truncated_within_a_record() {
+    let query = query();
+    let mut bytes = response(&query.bytes(), 0x0200, &[(1, 2, 3, "b.example")]);
+    bytes[13] = b'A';
+    bytes.pop();
+    assert_eq!(query.parse_response(&bytes), Some(Response::Truncated));
+    bytes[13] = b'b';
+    assert_eq!(query.parse_response(&bytes), None);
+}
+
 #[test]
 fn refuses_names_with_pointer_loops_or_past_the_end() {
-    let query = Query::srv(7, "a.example.").expect("a valid name");
-    let good = response(query.bytes(), 0, &[(1, 2, 3, "b.example")]);
-    let expected = Response::Records(vec![SrvRecord {
-        priority: 1,
-        weight: 2,
-        port: 3,
-        target: "b.example".to_owned(),
-    }]);
-    assert_eq!(query.parse_response(&good), Some(expected));
+    let query = query();
+    let good = response(&query.bytes(), 0, &[(1, 2, 3, "b.example")]);
+    assert!(matches!(query.parse_response(&good), Some(Response::Records(_))));
     let target = good.len() - "b.example".len() - 2;
     for pointer in [target as u16, 0x3fff] {
         let mut bad = good[..target].to_vec();
@@ -181,8 +191,8 @@ fn refuses_names_with_pointer_loops_or_past_the_end() {
 proptest! {
     #[test]
     fn never_panics_on_any_message(at in 0_usize..80, with: [u8; 4], tail: Vec<u8>) {
-        let query = Query::srv(7, "a.example.").expect("a valid name");
-        let mut bytes = response(query.bytes(), 0, &[(1, 2, 3, "b.example"), (1, 2, 3, "c")]);
+        let query = query();
+        let mut bytes = response(&query.bytes(), 0, &[(1, 2, 3, "b.example"), (1, 2, 3, "c")]);
         for (to, from) in bytes.iter_mut().skip(at).zip(with) {
             *to = from;
         }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_parser::oid_registry::OID_X509_EXT_ISSUER;
@@ -64,7 +65,7 @@ impl RevocationList {
     pub(super) fn find(&self, certificate: &CertificateInfo) -> Option<String> {
         let serial = without_leading_zeros(&certificate.serial);
         let (issuers, own) = (self.0.get(serial)?, Some(issuer_key(&certificate.issuer_name)));
-        (issuers.contains(&None) || issuers.contains(&own)).then(|| hex(serial))
+        (issuers.contains(&None) || issuers.contains(&own)).then(|| HEXLOWER.encode(serial))
     }
 
     /// Returns a text that is equal for lists with the same entries, whenever they were signed.
@@ -72,13 +73,17 @@ impl RevocationList {
         let mut entries = String::new();
         for (serial, issuers) in &self.0 {
             for issuer in issuers {
-                entries += &format!("{} {}\n", hex(serial), issuer.as_deref().unwrap_or_default());
+                entries += &format!(
+                    "{} {}\n",
+                    HEXLOWER.encode(serial),
+                    issuer.as_deref().unwrap_or_default()
+                );
             }
         }
         match self.0.len() {
             0 => "an empty list".to_owned(),
             count => {
-                let hash = hex(&digest(&SHA256, entries.as_bytes()).as_ref()[..4]);
+                let hash = HEXLOWER.encode(&digest(&SHA256, entries.as_bytes()).as_ref()[..4]);
                 format!("a list of {count} with the hash {hash}")
             }
         }
@@ -93,8 +98,4 @@ fn issuer_key(common_name: &str) -> String {
 
 fn without_leading_zeros(serial: &[u8]) -> &[u8] {
     &serial[serial.iter().take_while(|byte| **byte == 0).count()..]
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

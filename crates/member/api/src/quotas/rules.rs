@@ -1,6 +1,7 @@
 //! The rules of a quota file, and the prefixes to which they apply. This is pure.
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use pintle_mvcc::Usage;
 use sha2::{Digest as _, Sha256};
 
@@ -243,7 +244,7 @@ impl QuotaRules {
                 hash.update(limit.unwrap_or(u64::MAX).to_be_bytes());
             }
         }
-        hash.finalize()[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+        HEXLOWER.encode(&hash.finalize()[..6])
     }
 }
 

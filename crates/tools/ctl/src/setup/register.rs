@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::{Deserialize, Serialize};
 
+use super::at;
 use super::files::{read, write};
-use super::{at, hex};
 use crate::Error;
 
 const FILE: &str = "register.json";
@@ -98,7 +99,7 @@ impl Register {
     }
 
     pub(super) fn add(&mut self, holder: &Holder, serial: &[u8]) {
-        let serial = hex(serial);
+        let serial = HEXLOWER.encode(serial);
         if self.certificates.iter().all(|known| known.serial != serial) {
             self.certificates.push(Issued { holder: holder.clone(), serial, is_revoked: false });
         }
@@ -106,7 +107,7 @@ impl Register {
 
     /// Returns the holder of the certificate with this serial number.
     pub(super) fn holder_of(&self, serial: &[u8]) -> Option<&Holder> {
-        let serial = hex(serial);
+        let serial = HEXLOWER.encode(serial);
         self.certificates.iter().find(|issued| issued.serial == serial).map(|it| &it.holder)
     }
 
@@ -131,9 +132,8 @@ impl Register {
 
     pub(super) fn revoked_serials(&self) -> Result<Vec<Vec<u8>>, Error> {
         let decode = |Issued { serial, .. }: &Issued| {
-            let byte = |at| u8::from_str_radix(serial.get(at..at + 2)?, 16).ok();
-            let bytes: Option<Vec<u8>> = (0..serial.len()).step_by(2).map(byte).collect();
-            bytes.ok_or_else(|| Error::failed(format!("{FILE} has the bad serial {serial:?}")))
+            let bytes = HEXLOWER_PERMISSIVE.decode(serial.as_bytes());
+            bytes.map_err(|_| Error::failed(format!("{FILE} has the bad serial {serial:?}")))
         };
         self.certificates.iter().filter(|issued| issued.is_revoked).map(decode).collect()
     }

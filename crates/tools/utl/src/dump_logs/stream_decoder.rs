@@ -2,6 +2,8 @@ use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
+use data_encoding::HEXLOWER;
+
 use crate::Error;
 
 /// A program that decodes the data of entries.
@@ -30,8 +32,7 @@ impl StreamDecoder {
 
     /// Returns the status and the decoded data, separated by a tab, with a line break.
     pub(super) fn decode(&mut self, data: &[u8]) -> Result<String, Error> {
-        let mut line: String = data.iter().map(|byte| format!("{byte:02x}")).collect();
-        line.push('\n');
+        let line = HEXLOWER.encode(data) + "\n";
         self.input.write_all(line.as_bytes()).map_err(self.failed())?;
         let mut answer = Vec::new();
         self.output.read_until(b'\n', &mut answer).map_err(self.failed())?;

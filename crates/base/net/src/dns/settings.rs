@@ -1,7 +1,9 @@
 //! `/etc/resolv.conf`: the settings that SRV lookups use.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
+use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
+
+use resolv_conf::ScopedIp;
 
 const PORT: u16 = 53;
 /// The limit of the C library's resolver.
@@ -9,7 +11,7 @@ const MAX_SERVERS: usize = 3;
 
 /// Servers and options of lookups.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ResolvConf {
+pub(super) struct Settings {
     pub(super) servers: Vec<SocketAddr>,
     /// Domains that are appended to names.
     pub(super) search: Vec<String>,
@@ -21,44 +23,17 @@ pub(super) struct ResolvConf {
     pub(super) attempts: u32,
 }
 
-impl Default for ResolvConf {
-    fn default() -> Self {
-        let timeout = Duration::from_secs(5);
-        ResolvConf { servers: Vec::new(), search: Vec::new(), ndots: 1, timeout, attempts: 1 }
-    }
-}
-
-impl ResolvConf {
+impl Settings {
     /// Parses the file. Unknown lines and options are ignored.
-    pub(super) fn read(text: &str) -> ResolvConf {
-        let mut config = ResolvConf { attempts: 2, ..ResolvConf::default() };
-        for line in text.lines() {
-            let mut words = line.split_ascii_whitespace();
-            match words.next() {
-                Some("nameserver") if config.servers.len() < MAX_SERVERS => {
-                    config.servers.extend(words.next().and_then(server));
-                }
-                Some("domain") => config.search = words.next().map(domain).into_iter().collect(),
-                Some("search") => config.search = words.map(domain).collect(),
-                Some("options") => words.for_each(|word| config.set_option(word)),
-                _ => {}
-            }
-        }
-        if config.servers.is_empty() {
-            let loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
-            config.servers = loopback.map(|ip| SocketAddr::new(ip, PORT)).into();
-        }
-        config
-    }
-
-    fn set_option(&mut self, option: &str) {
-        let Some((name, number)) = option.split_once(':') else { return };
-        let Ok(number) = number.parse::<u32>() else { return };
-        match name {
-            "ndots" => self.ndots = number.min(15) as usize,
-            "timeout" => self.timeout = Duration::from_secs(u64::from(number.clamp(1, 30))),
-            "attempts" => self.attempts = number.clamp(1, 5),
-            _ => {}
+    pub(super) fn read(file: &[u8]) -> Settings {
+        let (config, _) = resolv_conf::Config::parse_with_errors(file);
+        let servers = config.get_nameservers_or_local().into_iter().filter_map(server);
+        Settings {
+            servers: servers.take(MAX_SERVERS).collect(),
+            search: config.get_last_search_or_domain().map(|it| domain(it)).collect(),
+            ndots: config.ndots.min(15) as usize,
+            timeout: Duration::from_secs(config.timeout.clamp(1, 30).into()),
+            attempts: config.attempts.clamp(1, 5),
         }
     }
 
@@ -79,24 +54,18 @@ impl ResolvConf {
     }
 }
 
-fn domain(word: &str) -> String {
-    word.trim_end_matches('.').to_owned()
+/// Returns a name without its final dot.
+pub(super) fn domain(name: &str) -> String {
+    name.trim_end_matches('.').to_owned()
 }
 
-fn server(word: &str) -> Option<SocketAddr> {
-    let Some((address, zone)) = word.split_once('%') else {
-        return Some(SocketAddr::new(word.parse().ok()?, PORT));
+fn server(address: ScopedIp) -> Option<SocketAddr> {
+    let ScopedIp::V6(ip, Some(zone)) = address else {
+        return Some(SocketAddr::new(address.into(), PORT));
     };
-    Some(SocketAddrV6::new(address.parse().ok()?, PORT, 0, zone_index(zone)?).into())
-}
-
-/// Returns the index of a network interface, given by name or number.
-fn zone_index(zone: &str) -> Option<u32> {
-    let is_name = zone.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/') && zone != "..";
-    zone.parse().ok().or_else(|| {
-        let file = is_name.then(|| format!("/sys/class/net/{zone}/ifindex"))?;
-        std::fs::read_to_string(file).ok()?.trim().parse().ok()
-    })
+    // The zone is the number or the name of a network interface.
+    let index = std::fs::read_to_string(format!("/sys/class/net/{zone}/ifindex")).unwrap_or(zone);
+    Some(SocketAddrV6::new(ip, PORT, 0, index.trim().parse().ok()?).into())
 }
 
 /// Returns the names of an address in a hosts file.
@@ -118,8 +87,8 @@ mod tests {
 
     #[test]
     fn reads_the_known_settings() {
-        let config = ResolvConf::read(
-            "# comment\nnameserver 10.0.0.1\nnameserver nowhere\nnameserver fe80::1%7\n\
+        let config = Settings::read(
+            b"# comment\nnameserver 10.0.0.1\nnameserver nowhere\nnameserver fe80::1%7\n\
              search a.example. b.example\noptions ndots:5 timeout:2 attempts:9 rotate x:y\n\
              nameserver 10.0.0.2\nnameserver 10.0.0.3\n",
         );
@@ -138,16 +107,16 @@ mod tests {
 
     #[test]
     fn a_zone_may_be_an_interface_name() {
-        let loopback = server("fe80::1%lo").map(|server| server.to_string());
-        assert_eq!(loopback.as_deref(), Some("[fe80::1%1]:53"));
+        let servers = |ip| Settings::read(format!("nameserver {ip}").as_bytes()).servers;
+        assert_eq!(servers("fe80::1%lo"), ["[fe80::1%1]:53".parse().expect("an address")]);
         for bad in ["fe80::1%nowhere", "fe80::1%", "fe80::1%../lo", "10.0.0.1%lo"] {
-            assert_eq!(server(bad), None, "{bad}");
+            assert!(servers(bad).iter().all(|server| server.ip().is_loopback()), "{bad}");
         }
     }
 
     #[test]
     fn asks_localhost_if_no_server_is_configured() {
-        let config = ResolvConf::read("");
+        let config = Settings::read(b"");
         assert_eq!(config.servers.len(), 2);
         assert!(config.servers.iter().all(|server| server.ip().is_loopback()));
         assert_eq!(config.candidate_names("x"), ["x."]);
@@ -155,7 +124,7 @@ mod tests {
 
     #[test]
     fn short_names_are_looked_up_in_the_search_domains_first() {
-        let config = ResolvConf::read("search a b.\noptions ndots:2");
+        let config = Settings::read(b"search a b.\noptions ndots:2");
         assert_eq!(config.candidate_names("x.y"), ["x.y.a.", "x.y.b.", "x.y."]);
         assert_eq!(config.candidate_names("x.y.z"), ["x.y.z.", "x.y.z.a.", "x.y.z.b."]);
         assert_eq!(config.candidate_names("x."), ["x."]);
