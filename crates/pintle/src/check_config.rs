@@ -51,7 +51,7 @@ pub(crate) fn run(
     ));
     let warnings = check(&sources.settings).warnings.into_iter().map(|warning| {
         let value = warning.field.map(|(_, value)| format!(": {value}")).unwrap_or_default();
-        format!("{}{value}", warning.message)
+        (format!("{}{value}", warning.message), warning.is_harmless)
     });
     let quoted_values = sources.notices.iter().filter_map(|notice| match notice {
         Notice::QuotedValue { name, value } => {
@@ -59,7 +59,9 @@ pub(crate) fn run(
         }
         _ => None,
     });
-    let warnings = quoted_values.chain(warnings).chain(certificate_warnings);
+    let harmful = |text| (text, false);
+    let warnings = quoted_values.map(harmful).chain(warnings);
+    let warnings = warnings.chain(certificate_warnings.into_iter().map(harmful));
     print(&sources.settings, ignored, warnings.collect(), &problems);
     if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -71,7 +73,7 @@ fn shown_options() -> impl Iterator<Item = &'static OptionRow> {
 fn print_text(
     settings: &Settings,
     ignored: Vec<String>,
-    warnings: Vec<String>,
+    warnings: Vec<(String, bool)>,
     problems: &[Finding],
 ) {
     let mut text = String::new();
@@ -84,7 +86,7 @@ fn print_text(
         }
     }
     push_section(&mut text, "Ignored", ignored);
-    push_section(&mut text, "Warnings", warnings);
+    push_section(&mut text, "Warnings", warnings.into_iter().map(|(text, _)| text).collect());
     print(&text);
     for problem in problems {
         eprintln!("{problem}");
@@ -94,20 +96,21 @@ fn print_text(
 fn print_json(
     settings: &Settings,
     ignored: Vec<String>,
-    warnings: Vec<String>,
+    warnings: Vec<(String, bool)>,
     problems: &[Finding],
 ) {
     let values =
         shown_options().map(|it| (it.name.into(), effective_value(settings, it.name).into()));
     let problems = problems.iter().map(|problem| {
         let text = problem.clone().with_advice(None).to_string();
-        json!({ "text": text, "advice": problem.advice })
+        json!({ "text": text, "advice": problem.advice, "unknown_flag": problem.unknown_flag })
     });
     let (values, problems) = (Map::from_iter(values), Vec::from_iter(problems));
+    let warnings = warnings.iter().map(|(text, it)| json!({ "text": text, "is_harmless": it }));
     let report = json!({
         "settings": values,
         "ignored": ignored,
-        "warnings": warnings,
+        "warnings": Vec::from_iter(warnings),
         "problems": problems,
     });
     print(&format!("{report}\n"));

@@ -12,6 +12,7 @@ use pintle_config::options::command_line::{Parsed, parse, unexpected_argument};
 use pintle_config::options::{Finding, Settings, help, loggable, loggable_argument};
 use pintle_config::sources::Sources;
 use pintle_env::RealClock;
+use pintle_goformat::json_list;
 use pintle_logging::{LogConfig, Logger};
 use pintle_server::version;
 
@@ -110,7 +111,7 @@ pub(crate) fn log_command_line(arguments: &[OsString]) {
         let text = if follows_flag { loggable(&previous, &text) } else { text };
         loggable_argument(&text)
     });
-    tracing::info!(args = ?pintle_logging::list(arguments), "Running: ");
+    tracing::info!(args = %json_list(arguments), "Running: ");
     tracing::info!(
         "pintle-version" = version::PINTLE,
         "git-sha" = version::GIT_SHA,
@@ -173,7 +174,7 @@ fn read_settings(
 }
 
 fn log_problems(problems: &[Finding]) {
-    for Finding { text, line, advice } in problems {
+    for Finding { text, line, advice, .. } in problems {
         tracing::warn!(error = text, line, advice, "failed to verify flags");
         if text == ADVERTISE_MISSING {
             tracing::warn!(error = text, "advertise client URLs are not set");

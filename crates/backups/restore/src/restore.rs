@@ -23,6 +23,7 @@ use std::time::Duration;
 use pintle_bolt::FreePageSearch;
 use pintle_datadir::{MEMBER, MemberDir, parent, prepared_wal_beside, prepared_wal_inside};
 use pintle_env::Disk;
+use pintle_goformat::json_list;
 use pintle_mvcc::Backend;
 use pintle_net::{InitialCluster, Url};
 use pintle_state::V2Tree;
@@ -409,7 +410,7 @@ fn adapt_db(
             "cluster-id" = format!("{:x}", cluster.id),
             "local-member-id" = "0",
             "added-peer-id" = member.id.to_string(),
-            "added-peer-peer-urls" = ?member.peer_urls,
+            "added-peer-peer-urls" = %json_list(&member.peer_urls),
             "added-peer-is-learner" = false,
             "added member"
         );

@@ -7,12 +7,14 @@
 
 mod duration;
 mod file_text;
+mod list;
 mod number;
 mod os_text;
 mod size;
 
 pub use duration::{GoDuration, ParseDurationError};
 pub use file_text::{FileText, InvalidText};
+pub use list::json_list;
 pub use number::{ParseNumberError, parse_bool, parse_int, parse_uint};
 pub use os_text::{os_error_text, quoted};
 pub use size::{human_bytes, parse_bytes};

@@ -1,16 +1,13 @@
 //! A `tracing` layer that writes events as log lines.
 
 use std::fmt::Debug;
-use std::time::Duration;
 
-use jiff::tz::TimeZone;
-use pintle_goformat::GoDuration;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-use crate::line::{Fields, timestamp};
+use crate::line::Fields;
 use crate::{Level, Logger};
 
 /// Crates whose debug and info events are not logged: they report single reads, writes and
@@ -49,7 +46,7 @@ impl<S: Subscriber> Layer<S> for ZapLayer {
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
-        let mut visitor = Visitor::new(self.logger.zone());
+        let mut visitor = Visitor::default();
         event.record(&mut visitor);
         let caller =
             caller(metadata.file().unwrap_or("undefined"), metadata.line().unwrap_or_default());
@@ -57,7 +54,7 @@ impl<S: Subscriber> Layer<S> for ZapLayer {
         let target = metadata.target();
         let is_logger_name = metadata.module_path() != Some(target) && !target.contains("::");
         let logger = is_logger_name.then_some(target);
-        let Visitor { message, fields, is_fatal, .. } = visitor;
+        let Visitor { message, fields, is_fatal } = visitor;
         let level = if is_fatal { Level::Fatal } else { level_of(metadata) };
         self.logger.write(level, logger, &caller, &message, &fields.json);
     }
@@ -82,17 +79,11 @@ pub(crate) fn caller(file: &str, line: u32) -> String {
     }
 }
 
+#[derive(Default)]
 struct Visitor {
     message: String,
     fields: Fields,
     is_fatal: bool,
-    zone: TimeZone,
-}
-
-impl Visitor {
-    fn new(zone: TimeZone) -> Visitor {
-        Visitor { message: String::new(), fields: Fields::default(), is_fatal: false, zone }
-    }
 }
 
 impl Visit for Visitor {
@@ -135,71 +126,10 @@ impl Visit for Visitor {
         let text = format!("{value:?}");
         if field.name() == "message" {
             self.message = text;
-        } else if let Some(items) = parse_string_list(&text) {
+        } else if let Ok(items) = serde_json::from_str::<Vec<String>>(&text) {
             self.fields.list(field.name(), items);
-        } else if let Some(duration) = parse_duration(&text) {
-            self.fields.text(field.name(), &GoDuration::from_std(duration).to_string());
-        } else if let Some(unix) = parse_system_time(&text) {
-            self.fields.text(field.name(), &timestamp(unix, &self.zone));
         } else {
             self.fields.text(field.name(), &text);
         }
     }
-}
-
-/// Parses `["a", "b"]`, Rust's debug format of a list of strings.
-fn parse_string_list(text: &str) -> Option<Vec<String>> {
-    let mut rest = text.strip_prefix('[')?.strip_suffix(']')?;
-    let mut items = Vec::new();
-    while !rest.is_empty() {
-        if !items.is_empty() {
-            rest = rest.strip_prefix(", ")?;
-        }
-        let (item, after) = parse_string_literal(rest)?;
-        items.push(item);
-        rest = after;
-    }
-    Some(items)
-}
-
-/// Parses a Rust string literal at the start of `text`; returns it and the remaining text.
-fn parse_string_literal(text: &str) -> Option<(String, &str)> {
-    let mut item = String::new();
-    let mut letters = text.strip_prefix('"')?.chars();
-    loop {
-        match letters.next()? {
-            '"' => return Some((item, letters.as_str())),
-            '\\' => match letters.next()? {
-                'n' => item.push('\n'),
-                'r' => item.push('\r'),
-                't' => item.push('\t'),
-                '0' => item.push('\0'),
-                'u' => {
-                    let (digits, after) = letters.as_str().strip_prefix('{')?.split_once('}')?;
-                    item.push(char::from_u32(u32::from_str_radix(digits, 16).ok()?)?);
-                    letters = after.chars();
-                }
-                letter => item.push(letter),
-            },
-            letter => item.push(letter),
-        }
-    }
-}
-
-/// Parses Rust's debug format of a `SystemTime`.
-fn parse_system_time(text: &str) -> Option<Duration> {
-    let parts = text.strip_prefix("SystemTime { tv_sec: ")?.strip_suffix(" }")?;
-    let (seconds, nanoseconds) = parts.split_once(", tv_nsec: ")?;
-    Some(Duration::new(seconds.parse().ok()?, nanoseconds.parse().ok()?))
-}
-
-/// Parses `1.5s`, `20ms`, `8.167µs` or `3ns`, Rust's debug format of a duration.
-fn parse_duration(text: &str) -> Option<Duration> {
-    let digits = ["ns", "\u{b5}s", "ms", "s"].iter().find_map(|unit| text.strip_suffix(unit))?;
-    let plain = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, "0"));
-    if !plain(whole) || !plain(fraction) {
-        return None;
-    }
-    GoDuration::parse(text).ok().map(GoDuration::to_std)
 }

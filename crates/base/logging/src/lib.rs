@@ -12,8 +12,8 @@
 //!
 //! All crates log with `tracing`. The layer formats these fields like etcd:
 //! - `error = %error` for errors, and etcd's keys: `"local-member-id" = %id`;
-//! - `took = ?duration` becomes a duration in Go's format;
-//! - `urls = ?list` becomes a JSON list of strings;
+//! - `took = %GoDuration::from_std(took)` for durations, and `start = %time(start)` for times;
+//! - `urls = %json_list(&urls)` becomes a list of strings, with that function of `goformat`;
 //! - `target: "raft"` is the name of the logger;
 //! - `fatal = true` gives an error the level `fatal`, which `tracing` lacks;
 //! - a field whose value is `None` is left out.
@@ -34,7 +34,7 @@ mod scoped;
 mod terminal;
 
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use pintle_env::Clock;
 
@@ -170,11 +170,6 @@ impl Logger {
         self.sink.read().unwrap_or_else(PoisonError::into_inner).level
     }
 
-    /// Returns the time zone of the timestamps.
-    fn zone(&self) -> jiff::tz::TimeZone {
-        self.sink.read().unwrap_or_else(PoisonError::into_inner).zone.clone()
-    }
-
     fn write(&self, level: Level, logger: Option<&str>, caller: &str, message: &str, fields: &str) {
         let sink = self.sink.read().unwrap_or_else(PoisonError::into_inner);
         let unix = self.clock.unix();
@@ -187,9 +182,10 @@ impl Logger {
     }
 }
 
-/// Returns the items as texts, for a field such as `urls = ?logging::list(&urls)`.
-pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> Vec<String> {
-    items.into_iter().map(|item| item.to_string()).collect()
+/// Returns a time in the format of the log, for a field such as `start = %time(start)`.
+pub fn time(time: SystemTime) -> String {
+    let unix = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    line::timestamp(unix, &jiff::tz::TimeZone::system())
 }
 
 #[cfg(test)]

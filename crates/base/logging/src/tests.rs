@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::tz::{Offset, TimeZone};
 use pintle_env::{Clock, ManualClock};
+use pintle_goformat::{GoDuration, json_list};
 use tracing_subscriber::layer::SubscriberExt;
 
 use crate::layer::{ZapLayer, caller};
@@ -66,11 +67,11 @@ fn a_json_line_equals_zaps() {
     let capture = LogCapture::json();
     tracing::warn!(
         "key \u{1}\\" = "t\tab",
-        urls = ?["a", "b"],
-        none = ?[""; 0],
+        urls = %json_list(["a", "b"]),
+        none = %json_list([""; 0]),
         count = 3_u64,
         on = true,
-        took = ?Duration::from_millis(60_500),
+        took = %GoDuration::from_std(Duration::from_millis(60_500)),
         error = %"disk on fire",
         "took \"long\"\n"
     );
@@ -87,7 +88,7 @@ fn a_json_line_equals_zaps() {
 fn the_console_format_has_tab_separated_columns() {
     let capture = LogCapture::new(Level::Info, Format::Console, TimeZone::fixed(Offset::MAX));
     tracing::info!("plain");
-    tracing::info!(n = 1_u64, l = ?["a:\"b\",c\\", ""], "with fields");
+    tracing::info!(n = 1_u64, l = %json_list(["a:\"b\",c\\", ""]), "with fields");
     let lines = capture.lines();
     assert_eq!(lines[0], "2026-01-03T05:04:04.678901+2559\tinfo\tlogging/tests.rs:1\tplain");
     let fields = r#"{"n": 1, "l": ["a:\"b\",c\\", ""]}"#;
@@ -110,10 +111,21 @@ fn tracing_events_become_the_same_lines() {
     let urls = vec!["http://a:1".to_owned(), "quo\"te".to_owned()];
     let error = std::io::Error::other("no");
     let id = format_args!("{:x}", 255);
-    tracing::info!("local-member-id" = %id, urls = ?urls, n = -3, "hello");
-    tracing::error!(took = ?Duration::from_micros(8167), %error, f = 0.5, "failed {}", 1);
+    tracing::info!("local-member-id" = %id, urls = %json_list(&urls), n = -3, "hello");
+    tracing::error!(
+        took = %GoDuration::from_std(Duration::from_micros(8167)),
+        %error,
+        f = 0.5,
+        "failed {}",
+        1
+    );
     tracing::info!(target: "raft", "became leader");
-    tracing::warn!(none = ?Vec::<String>::new(), on = false, text = "[\"a\"]", odd = ?[1, 2]);
+    tracing::warn!(
+        none = %json_list(Vec::<String>::new()),
+        on = false,
+        text = "[\"a\"]",
+        odd = ?[1, 2]
+    );
     let lines = capture.lines();
     let header = |level: &str, logger: &str| {
         format!(

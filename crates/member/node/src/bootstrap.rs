@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use pintle_datadir::MemberDir;
 use pintle_env::{Random, RemovedFiles};
+use pintle_goformat::json_list;
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::Metadata;
 use pintle_raft::{ConfState, LogIndex, MemStorage, NodeId, RawNode, SnapshotMeta};
@@ -242,7 +243,7 @@ impl Bootstrapper<'_> {
         }
         match pintle_wal::snap::remove_temporary_files(disk, &self.snap_dir) {
             Ok(removed) if removed.is_empty() => {}
-            Ok(removed) => tracing::info!(files = ?removed, "removed temporary files"),
+            Ok(removed) => tracing::info!(files = %json_list(&removed), "removed temporary files"),
             Err(error) => tracing::warn!(error = %error, "failed to remove temporary files"),
         }
     }

@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
+use pintle_goformat::json_list;
 use pintle_node::{Node, PeerVersion};
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::{
@@ -183,7 +184,7 @@ fn reject_request(shared: &Shared, headers: &HeaderMap, rejection: Rejection) ->
             "remote-peer-server-version" = header(&headers::SERVER_VERSION),
             "remote-peer-server-minimum-cluster-version" = header(&headers::MIN_CLUSTER_VERSION),
             "remote-peer-cluster-id" = header(&CLUSTER_ID),
-            "remote-peer-urls" = ?headers::peer_urls(headers),
+            "remote-peer-urls" = %json_list(headers::peer_urls(headers)),
             "remote-peer-id-header" = recipient,
             remedy = rejection.remedy(),
             "{}",

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pintle_goformat::{GoDuration, json_list};
 use pintle_node::{PeerError, PeerHealth};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -106,8 +107,8 @@ pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
             tracing::warn!(
                 "round-tripper-name" = "ROUND_TRIPPER_RAFT_MESSAGE",
                 "remote-peer-id" = peer.id_text,
-                "clock-drift" = ?drift,
-                rtt = ?round_trip_time,
+                "clock-drift" = %GoDuration::from_std(drift),
+                rtt = %GoDuration::from_std(round_trip_time),
                 remedy = "synchronize the clocks of both machines, for instance by NTP",
                 "prober found high clock drift"
             );
@@ -159,8 +160,8 @@ fn log_unhealthy_peer(peer: &RemotePeer, error: &RequestError, round_trip_time: 
         "round-tripper-name" = "ROUND_TRIPPER_RAFT_MESSAGE",
         "local-member-id" = peer.local_id_text,
         "remote-peer-id" = peer.id_text,
-        "remote-peer-urls" = ?peer.urls(),
-        rtt = ?round_trip_time,
+        "remote-peer-urls" = %json_list(peer.urls()),
+        rtt = %GoDuration::from_std(round_trip_time),
         %error,
         remedy = "start that member, or find out why its peer URLs cannot be reached from here; \
                   replace a member that is lost for good by `pintle member remove` and \

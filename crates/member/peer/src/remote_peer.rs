@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use http::HeaderMap;
+use pintle_goformat::json_list;
 use pintle_proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -245,7 +246,7 @@ impl RemotePeer {
             let RequestError::Status { cluster, .. } = error else { return true };
             tracing::warn!(
                 "remote-peer-id" = self.id_text,
-                "remote-peer-urls" = ?self.urls(),
+                "remote-peer-urls" = %json_list(self.urls()),
                 "remote-peer-cluster-id" = cluster.map(|id| format!("{id:x}")),
                 "local-member-id" = self.local_id_text,
                 "local-member-cluster-id" = format!("{local_cluster:x}"),

@@ -8,6 +8,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use pintle_goformat::GoDuration;
 use pintle_node::{IncomingSnapshot, Node};
 use pintle_proto::Message as _;
 use pintle_proto::raftpb::{Message, MessageType};
@@ -193,7 +194,7 @@ impl<'a> SnapshotDownload<'a> {
             "incoming-snapshot-index" = index,
             "incoming-snapshot-size-bytes" = self.bytes,
             "incoming-snapshot-size" = pintle_goformat::human_bytes(self.bytes),
-            "download-took" = ?started.elapsed(),
+            "download-took" = %GoDuration::from_std(started.elapsed()),
             "received and saved database snapshot"
         );
         self.metrics.received_bytes.with_label_values(&[from]).inc_by(self.bytes);

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use pintle_config::MemberConfig;
+use pintle_goformat::json_list;
 use pintle_net::{
     CertificateFiles, CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url,
 };
@@ -164,7 +165,11 @@ pub fn log_generated(generated: &SelfSignedCertificate) -> Result<(), anyhow::Er
 
 /// Logs the TLS files in one line.
 pub(crate) fn log_tls_info(message: &str, info: &TlsInfo) {
-    tracing::info!("tls-info" = %info, "cipher-suites" = ?info.cipher_suites, "{message}");
+    tracing::info!(
+        "tls-info" = %info,
+        "cipher-suites" = %json_list(&info.cipher_suites),
+        "{message}"
+    );
 }
 
 /// Warns of a URL without TLS although certificates or client authentication are configured.

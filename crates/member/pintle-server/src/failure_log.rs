@@ -1,6 +1,7 @@
 //! The log lines of a failed start.
 
 use pintle_config::MemberConfig;
+use pintle_goformat::json_list;
 
 use crate::Error;
 use crate::bootstrap::{BootstrapError, DiscoveryFailure};
@@ -61,7 +62,7 @@ pub(crate) fn log_discovery_failure(config: &MemberConfig, failure: &DiscoveryFa
         DiscoveryFailure::Other(_) => {
             tracing::warn!(
                 "discovery-token" = token,
-                "discovery-endpoints" = ?config.bootstrap.discovery.endpoints,
+                "discovery-endpoints" = %json_list(&config.bootstrap.discovery.endpoints),
                 error = %BootstrapError::Discovery(failure.clone()),
                 "failed to bootstrap; discovery token was already used"
             );

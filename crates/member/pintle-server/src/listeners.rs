@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pintle_api::{ListenerKind, Server};
 use pintle_config::{Listen, MemberConfig};
+use pintle_goformat::json_list;
 use pintle_net::{
     BoundSocket, ConnectionLimit, Endpoint, LocalAddress, Security, ServerTls, SocketOptions,
     TlsInfo, Url, check_descriptor_limit,
@@ -55,14 +56,14 @@ impl MemberListeners {
     pub(crate) fn bind(config: &MemberConfig) -> Result<MemberListeners, anyhow::Error> {
         let mut listen = config.listen.clone();
         let urls = url_strings(&listen.peer);
-        tracing::info!("listen-peer-urls" = ?urls, "configuring peer listeners");
+        tracing::info!("listen-peer-urls" = %json_list(&urls), "configuring peer listeners");
         let peer_tls = certificates::listener_tls_info(config, TlsSide::Peer)?;
         let bound = bind_peers(&mut listen, &peer_tls);
         let peer = bound.inspect_err(|error| {
             tracing::error!(%error, "creating peer listener failed");
         })?;
         let urls = url_strings(&listen.client);
-        tracing::info!("listen-client-urls" = ?urls, "configuring client listeners");
+        tracing::info!("listen-client-urls" = %json_list(&urls), "configuring client listeners");
         let client_tls = certificates::listener_tls_info(config, TlsSide::Client)?;
         let client = bind_clients(&mut listen, &client_tls)?;
         let metrics = bind_metrics(&mut listen, &client_tls)?;

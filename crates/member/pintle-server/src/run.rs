@@ -7,6 +7,7 @@ use std::time::Duration;
 use pintle_api::{Server, Services};
 use pintle_config::{ClusterState, MemberConfig};
 use pintle_env::{RealClock, RealDisk};
+use pintle_goformat::json_list;
 use pintle_net::LocalAddress;
 use pintle_node::{Environment, Fatal, Node, Running};
 use tokio::runtime::Runtime;
@@ -394,11 +395,11 @@ fn peer_identity(
 fn log_listen_urls(config: &MemberConfig, member_id: u64) {
     tracing::info!(
         "local-member-id" = format!("{member_id:x}"),
-        "initial-advertise-peer-urls" = ?pintle_logging::list(&config.advertise.peer),
-        "listen-peer-urls" = ?pintle_logging::list(&config.listen.peer),
-        "advertise-client-urls" = ?pintle_logging::list(&config.advertise.client),
-        "listen-client-urls" = ?pintle_logging::list(&config.listen.client),
-        "listen-metrics-urls" = ?pintle_logging::list(&config.listen.metrics),
+        "initial-advertise-peer-urls" = %json_list(&config.advertise.peer),
+        "listen-peer-urls" = %json_list(&config.listen.peer),
+        "advertise-client-urls" = %json_list(&config.advertise.client),
+        "listen-client-urls" = %json_list(&config.listen.client),
+        "listen-metrics-urls" = %json_list(&config.listen.metrics),
         "now serving peer/client/metrics"
     );
 }
@@ -408,8 +409,8 @@ fn log_member(config: &MemberConfig, message: &str) {
     tracing::info!(
         name = config.name,
         "data-dir" = config.data_dir.display().to_string(),
-        "advertise-peer-urls" = ?pintle_logging::list(&config.advertise.peer),
-        "advertise-client-urls" = ?pintle_logging::list(&config.advertise.client),
+        "advertise-peer-urls" = %json_list(&config.advertise.peer),
+        "advertise-client-urls" = %json_list(&config.advertise.client),
         "{message}"
     );
 }

@@ -2,6 +2,7 @@
 
 use pintle_config::options::Settings;
 use pintle_config::{MemberConfig, SrvConfig};
+use pintle_goformat::json_list;
 use pintle_net::{BindError, ClientTls, InitialCluster, Proxies, TlsInfo};
 use pintle_node::Bootstrap;
 
@@ -209,13 +210,13 @@ fn log_local_address(config: &MemberConfig) {
     }
     let urls = || listeners::url_strings(&config.advertise.peer);
     tracing::info!(
-        "advertise-peer-urls" = ?urls(),
+        "advertise-peer-urls" = %json_list(urls()),
         "searching for a suitable member local address in AdvertisePeerURLs"
     );
     match config.member_local_address() {
         Some(address) => tracing::info!(LocalAddr = %address, "setting member local address"),
         None => tracing::warn!(
-            "advertise-peer-urls" = ?urls(),
+            "advertise-peer-urls" = %json_list(urls()),
             "unable to set a member local address due to lack of suitable local addresses"
         ),
     }

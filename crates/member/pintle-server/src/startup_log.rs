@@ -1,7 +1,7 @@
 //! The log line `starting an etcd server` with all settings, and that of the memory budget.
 
 use pintle_config::{MemberConfig, MemoryBudget};
-use pintle_goformat::GoDuration;
+use pintle_goformat::{GoDuration, json_list};
 use pintle_node::AutoCompaction;
 
 use crate::bootstrap::ClusterSpec;
@@ -43,19 +43,20 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "wal-dir" = wal_dir, "wal-dir-dedicated" = wal_dir,
         "member-dir" = config.member_dir().display().to_string(),
         "force-new-cluster" = bootstrap.force_new_cluster,
-        "heartbeat-interval" = ?raft.tick,
-        "election-timeout" = ?raft.tick.saturating_mul(raft.election_ticks),
+        "heartbeat-interval" = %GoDuration::from_std(raft.tick),
+        "election-timeout" = %GoDuration::from_std(raft.tick.saturating_mul(raft.election_ticks)),
         "initial-election-tick-advance" = raft.initial_election_tick_advance,
         "snapshot-count" = raft.snapshot_count,
         "max-wals" = raft.max_wals, "max-snapshots" = raft.max_snapshots,
         "snapshot-catchup-entries" = raft.catchup_entries,
-        "initial-advertise-peer-urls" = ?pintle_logging::list(&advertise.peer),
-        "listen-peer-urls" = ?pintle_logging::list(&listen.peer),
-        "advertise-client-urls" = ?pintle_logging::list(&advertise.client),
-        "listen-client-urls" = ?pintle_logging::list(&listen.client),
-        "listen-metrics-urls" = ?pintle_logging::list(&listen.metrics),
+        "initial-advertise-peer-urls" = %json_list(&advertise.peer),
+        "listen-peer-urls" = %json_list(&listen.peer),
+        "advertise-client-urls" = %json_list(&advertise.client),
+        "listen-client-urls" = %json_list(&listen.client),
+        "listen-metrics-urls" = %json_list(&listen.metrics),
         "local-address" = text_or_empty(config.member_local_address()),
-        cors = ?config.http.cors, "host-whitelist" = ?config.http.host_whitelist,
+        cors = %json_list(&config.http.cors),
+        "host-whitelist" = %json_list(&config.http.host_whitelist),
         "initial-cluster" = text_or_empty(cluster.map(|cluster| &cluster.members)),
         "initial-cluster-state" = bootstrap.state.as_str(),
         "initial-cluster-token" = text_or_empty(cluster.map(|cluster| &cluster.token)),
@@ -66,8 +67,9 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "feature-gates" = %config.feature_gates,
         // Always false in etcd, too, since a feature gate replaced the option.
         "initial-corrupt-check" = false,
-        "corrupt-check-time-interval" = ?checks.corrupt_check_time.unwrap_or_default(),
-        "compact-check-time-interval" = ?checks.compact_hash_check_time,
+        "corrupt-check-time-interval" =
+            %GoDuration::from_std(checks.corrupt_check_time.unwrap_or_default()),
+        "compact-check-time-interval" = %GoDuration::from_std(checks.compact_hash_check_time),
         "auto-compaction-mode" = mode,
         "auto-compaction-retention" = retention, "auto-compaction-interval" = retention,
         // These two are those of etcd 3.5.
@@ -75,10 +77,10 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "discovery-proxy" = v2.map(|v2| pintle_net::loggable_proxy_url(&v2.proxy)),
         "discovery-token" = discovery.token,
         "discovery-endpoints" = discovery.endpoints.join(","),
-        "discovery-dial-timeout" = ?discovery.dial_timeout,
-        "discovery-request-timeout" = ?discovery.request_timeout,
-        "discovery-keepalive-time" = ?discovery.keepalive_time,
-        "discovery-keepalive-timeout" = ?discovery.keepalive_timeout,
+        "discovery-dial-timeout" = %GoDuration::from_std(discovery.dial_timeout),
+        "discovery-request-timeout" = %GoDuration::from_std(discovery.request_timeout),
+        "discovery-keepalive-time" = %GoDuration::from_std(discovery.keepalive_time),
+        "discovery-keepalive-timeout" = %GoDuration::from_std(discovery.keepalive_timeout),
         "discovery-insecure-transport" = discovery.tls.insecure_transport,
         "discovery-insecure-skip-tls-verify" = discovery.tls.insecure_skip_verify,
         "discovery-cert" = discovery.tls.cert.display().to_string(),
@@ -86,7 +88,7 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "discovery-cacert" = discovery.tls.cacert.display().to_string(),
         // Unlike etcd, which also logs the password.
         "discovery-user" = discovery.user.split(':').next(),
-        "downgrade-check-interval" = ?checks.downgrade_check_time,
+        "downgrade-check-interval" = %GoDuration::from_std(checks.downgrade_check_time),
         "max-learners" = limits.max_learners,
         "v2-deprecation" = "write-only",
         "starting an etcd server"

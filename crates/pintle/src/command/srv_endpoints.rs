@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use pintle_cli::Flags;
-use pintle_goformat::os_error_text;
+use pintle_goformat::{json_list, os_error_text};
 use pintle_net::{DnsLookup, SrvRecord, host_port};
 use tokio::time::timeout;
 
@@ -65,7 +65,7 @@ pub(crate) async fn srv_endpoints<L: DnsLookup>(
         false => {
             tracing::warn!(
                 "srv-server" = domain,
-                endpoints = ?pintle_logging::list(valid.iter().map(|endpoint| &endpoint.url)),
+                endpoints = %json_list(valid.iter().map(|endpoint| &endpoint.url)),
                 error = problems.join(","),
                 "failed to validate discovered endpoints"
             );
@@ -75,8 +75,8 @@ pub(crate) async fn srv_endpoints<L: DnsLookup>(
 }
 
 fn log_endpoints(message: &str, domain: &str, endpoints: &[SrvEndpoint]) {
-    let endpoints = pintle_logging::list(endpoints.iter().map(|endpoint| &endpoint.url));
-    tracing::info!("srv-server" = domain, ?endpoints, "{message}");
+    let endpoints = json_list(endpoints.iter().map(|endpoint| &endpoint.url));
+    tracing::info!("srv-server" = domain, %endpoints, "{message}");
 }
 
 /// Returns the https endpoints that accept connections, and an error text for each other one.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pintle_api::{Caller, Status};
 use pintle_client::{Channel, Error, Metadata, RetryPolicy};
+use pintle_goformat::json_list;
 use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, Member,
     MemberListResponse, RangeRequest, RangeResponse, TxnRequest,
@@ -167,7 +168,10 @@ pub(crate) async fn sync_endpoints(channel: Channel, interval: Duration, changed
             members.flat_map(|member| member.client_urls.iter().cloned()).collect();
         match channel.set_endpoints(&urls) {
             Ok(true) => {
-                tracing::info!(endpoints = ?urls, "updated the endpoints from the member list");
+                tracing::info!(
+                    endpoints = %json_list(&urls),
+                    "updated the endpoints from the member list"
+                );
                 changed.notify_one();
             }
             Ok(false) => {}

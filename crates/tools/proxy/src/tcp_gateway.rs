@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use pintle_env::Random;
-use pintle_goformat::os_error_text;
+use pintle_goformat::{GoDuration, json_list, os_error_text};
 use pintle_net::{Connection, ConnectionLimit, Listener, SrvRecord, Stream, host_port};
 use tokio::io::{BufReader, copy, copy_buf};
 use tokio::net::{TcpListener, TcpStream};
@@ -87,7 +87,7 @@ impl TcpProxy {
     pub async fn run(self: Arc<Self>, listener: TcpListener) -> ! {
         let addresses = self.endpoints.iter().map(|remote| remote.endpoint.address());
         tracing::info!(
-            endpoints = ?pintle_logging::list(addresses),
+            endpoints = %json_list(addresses),
             "ready to proxy client requests"
         );
         let proxy = Arc::clone(&self);
@@ -159,7 +159,12 @@ impl TcpProxy {
             (Ok(_), true) => tracing::info!(address, "activated"),
             (Err(error), false) => {
                 let interval = self.retry_interval;
-                tracing::warn!(address, ?interval, %error, "deactivated endpoint");
+                tracing::warn!(
+                    address,
+                    interval = %GoDuration::from_std(interval),
+                    %error,
+                    "deactivated endpoint"
+                );
             }
             _ => {}
         }
@@ -176,7 +181,7 @@ impl TcpProxy {
             Err(error) => {
                 tracing::warn!(
                     address,
-                    interval = ?self.retry_interval,
+                    interval = %GoDuration::from_std(self.retry_interval),
                     %error,
                     "failed to activate endpoint (stay inactive for another interval)"
                 );

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use pintle_datadir::MemberDir;
 use pintle_env::{Access, Clock as _, RealClock};
-use pintle_goformat::human_bytes;
+use pintle_goformat::{GoDuration, human_bytes};
 
 use crate::{DbOpener, Error};
 
@@ -46,7 +46,7 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
         "current-db-size-in-use-bytes-diff" = difference(new_in_use, in_use),
         "current-db-size-in-use-bytes" = new_in_use,
         "current-db-size-in-use" = human_bytes(new_in_use),
-        took = ?clock.now(),
+        took = %GoDuration::from_std(clock.now()),
         "finished defragmenting directory"
     );
     Ok(())

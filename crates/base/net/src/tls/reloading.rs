@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use pintle_goformat::json_list;
+
 use super::x509::{PemFile, ends_within_block};
 
 /// A file changed within this time may change again without a new time stamp.
@@ -90,7 +92,10 @@ impl<T> Reloading<T> {
     }
 
     pub(super) fn log_use(&self) {
-        tracing::info!(files = ?self.paths, "TLS files have changed and are used now");
+        tracing::info!(
+            files = %json_list(self.paths.iter().map(|path| path.display())),
+            "TLS files have changed and are used now"
+        );
     }
 
     /// Parses changed files. One that ends within a PEM block is probably still being written,
@@ -139,7 +144,7 @@ impl<T> Reloading<T> {
             return;
         }
         tracing::warn!(
-            files = ?self.paths,
+            files = %json_list(self.paths.iter().map(|path| path.display())),
             error = %error,
             "TLS files have changed and cannot be used; {consequence}"
         );

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pintle_goformat::json_list;
 use rustls::ServerConfig;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
@@ -307,8 +308,8 @@ impl ServerTls {
             (Endpoint::Peer, true) => tracing::warn!(
                 "remote-addr" = %remote,
                 "server-name" = %name,
-                "ip-addresses" = ?addresses,
-                "dns-names" = ?dns_names,
+                "ip-addresses" = %json_list(&addresses),
+                "dns-names" = %json_list(&dns_names),
                 error = %error,
                 "rejected connection on peer endpoint"
             ),
@@ -321,8 +322,8 @@ impl ServerTls {
             (_, true) => tracing::warn!(
                 "remote-addr" = %remote,
                 "server-name" = %name,
-                "ip-addresses" = ?addresses,
-                "dns-names" = ?dns_names,
+                "ip-addresses" = %json_list(&addresses),
+                "dns-names" = %json_list(&dns_names),
                 error = %error,
                 "rejected connection on client endpoint"
             ),

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
 use pintle_http2::{Connection, StreamKey};
 use tokio::time::Instant;
 
@@ -100,7 +101,7 @@ fn log_slow_reply(reply: &Reply, took: Duration, remote: Option<SocketAddr>) {
     const SENDING: &str = "sending the reply";
     tracing::warn!(
         kind = reply.method,
-        took = ?took,
+        took = %GoDuration::from_std(took),
         mostly = SENDING,
         "where-the-time-went" = format!("{SENDING}: {took:?}"),
         // `None` leaves out the field.

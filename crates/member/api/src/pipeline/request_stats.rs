@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_goformat::GoDuration;
 use pintle_node::text;
 use pintle_proto::Message;
 use pintle_proto::etcdserverpb::{
@@ -87,8 +88,8 @@ struct Summary {
 macro_rules! log_line {
     ($level:ident, $start:ident, $took:ident, $remote:ident, $kind:ident, $summary:ident) => {
         tracing::$level!(
-            "start time" = ?$start,
-            "time spent" = ?$took,
+            "start time" = %pintle_logging::time($start),
+            "time spent" = %GoDuration::from_std($took),
             remote = $remote,
             "response type" = $kind,
             "request count" = $summary.request_count,

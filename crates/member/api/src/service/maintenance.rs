@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pintle_goformat::human_bytes;
+use pintle_goformat::{GoDuration, human_bytes};
 use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::{
     AlarmRequest, DefragmentRequest, DefragmentResponse, DowngradeRequest, DowngradeResponse,
@@ -164,7 +164,7 @@ pub(super) async fn snapshot(
     tracing::info!(
         "total-bytes" = total,
         size,
-        took = ?started.elapsed(),
+        took = %GoDuration::from_std(started.elapsed()),
         "storage-version" = version,
         "successfully sent database snapshot to client"
     );

@@ -26,6 +26,8 @@ pub struct CheckResult {
 pub struct Warning {
     pub message: &'static str,
     pub field: Option<(WarningField, String)>,
+    /// Whether the options may stay as they are when pintle takes the place of etcd.
+    pub is_harmless: bool,
 }
 
 /// The name of a warning's field in the log.
@@ -45,7 +47,7 @@ impl CheckResult {
             warning.log();
         }
         for key in &settings.ignored {
-            let Finding { text, line, advice } = key;
+            let Finding { text, line, advice, .. } = key;
             tracing::warn!(key = text, line, advice, "ignored a key of the config file");
         }
     }
@@ -184,17 +186,19 @@ pub fn check(settings: &Settings) -> CheckResult {
     result.warnings.extend(settings.old.iter().map(|old| Warning {
         message: "found an option of an older etcd version",
         field: Some((WarningField::Option, old.warning(settings))),
+        is_harmless: old.applied_to.is_some(),
     }));
     result
 }
 
 fn warning(message: &'static str) -> Warning {
-    Warning { message, field: None }
+    Warning { message, field: None, is_harmless: false }
 }
 
 fn single_port(settings: &Settings) -> Option<Warning> {
-    settings.urls("listen-client-http-urls").is_empty().then(|| {
-        warning(
+    settings.urls("listen-client-http-urls").is_empty().then(|| Warning {
+        is_harmless: true,
+        ..warning(
             "Running http and grpc server on single port. This is not recommended for production.",
         )
     })
@@ -221,6 +225,7 @@ fn default_name(settings: &Settings) -> Option<Warning> {
         message: "it isn't recommended to use default name, please set a value for --name. Note \
                   that etcd might run into issue when multiple members have the same default name",
         field: Some((WarningField::Name, name)),
+        is_harmless: false,
     })
 }
 
@@ -417,6 +422,7 @@ fn short_retention(settings: &Settings) -> Option<Warning> {
     (1..3600 * 1000).contains(&retention.to_std().as_millis()).then(|| Warning {
         message: "--backup-retention is less than an hour (m means minutes, not months)",
         field: Some((WarningField::BackupRetention, retention.to_string())),
+        is_harmless: false,
     })
 }
 
@@ -427,6 +433,7 @@ fn tiny_size(settings: &Settings) -> Option<Warning> {
     Some(Warning {
         message: "a size is only a few bytes; add a unit, as in 64MiB",
         field: Some((WarningField::Option, row.name.to_owned())),
+        is_harmless: false,
     })
 }
 
@@ -445,6 +452,7 @@ fn progress_interval(settings: &Settings) -> Option<Warning> {
             WarningField::NotifyInterval,
             GoDuration::from_std(PROGRESS_INTERVAL_MIN).to_string(),
         )),
+        is_harmless: false,
     })
 }
 
@@ -461,6 +469,7 @@ pub fn cipher_suite_warning(names: &[String]) -> Option<Warning> {
     (!missing.is_empty()).then(|| Warning {
         message: "ignored cipher suites that pintle does not support",
         field: Some((WarningField::CipherSuites, missing.join(","))),
+        is_harmless: false,
     })
 }
 

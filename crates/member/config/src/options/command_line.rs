@@ -76,7 +76,7 @@ fn parse_flag(argument: &OsStr, following: &[OsString], settings: &mut Settings)
         let advice = advice::for_option(name, given, Source::Flag);
         let shown = loggable_argument(&format!("-{name}"));
         let text = format!("flag provided but not defined: {shown}");
-        settings.problems.push(Finding::new(text).with_advice(advice));
+        settings.problems.push(Finding { advice, unknown_flag: Some(shown), ..Finding::new(text) });
         return Some(consumed);
     };
     let Some((value, consumed)) = flag_value(row.kind, value, following) else {

@@ -11,11 +11,13 @@ pub struct Finding {
     pub line: Option<u64>,
     /// For example, a value to write instead.
     pub advice: Option<String>,
+    /// The name of the flag, if the error is that no option has it.
+    pub unknown_flag: Option<String>,
 }
 
 impl Finding {
     pub fn new(text: impl Into<String>) -> Finding {
-        Finding { text: text.into(), line: None, advice: None }
+        Finding { text: text.into(), line: None, advice: None, unknown_flag: None }
     }
 
     pub(crate) fn at_line(mut self, line: Option<u64>) -> Finding {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
 use pintle_proto::etcdserverpb::InternalRaftRequest;
 use pintle_state::Reply;
 use tokio::sync::oneshot;
@@ -174,7 +175,7 @@ impl Driver {
         let is_first = self.read_timeout_second.swap(second, Ordering::Relaxed) != second;
         if is_first && self.context.member_status.serves.is_set() {
             tracing::warn!(
-                timeout = ?self.context.limits.request_timeout,
+                timeout = %GoDuration::from_std(self.context.limits.request_timeout),
                 "timed out waiting for read index response (local node might have slow network)"
             );
         }

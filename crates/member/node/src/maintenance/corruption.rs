@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pintle_goformat::{GoDuration, json_list};
 use pintle_mvcc::HashKv;
 use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, InternalRaftRequest};
@@ -25,7 +26,7 @@ impl Maintenance<'_> {
         let timeout = self.context.limits.request_timeout;
         tracing::info!(
             "local-member-id" = local_id,
-            timeout = ?timeout,
+            timeout = %GoDuration::from_std(timeout),
             "starting initial corruption check"
         );
         let own = self.hash_kv(0).await?;
@@ -157,7 +158,7 @@ impl Maintenance<'_> {
                     "leader-revision" = own.revision,
                     "leader-compact-revision" = own.compact_revision,
                     "leader-hash" = own.hash,
-                    "peer-ids" = ?corrupt,
+                    "peer-ids" = %json_list(&corrupt),
                     "Detected compaction hash mismatch"
                 );
                 for id in corrupt {
@@ -253,7 +254,7 @@ impl Maintenance<'_> {
         let local_id = format!("{:x}", self.context.member_id);
         tracing::info!(
             "local-member-id" = local_id,
-            interval = ?interval,
+            interval = %GoDuration::from_std(interval),
             "enabled corruption checking"
         );
         loop {

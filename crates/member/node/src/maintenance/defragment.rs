@@ -1,6 +1,6 @@
 //! Requests for a defragmentation, which the thread `db` runs.
 
-use pintle_goformat::human_bytes;
+use pintle_goformat::{GoDuration, human_bytes};
 
 use super::Maintenance;
 use crate::Error;
@@ -39,7 +39,7 @@ impl Maintenance<'_> {
             "current-db-size-in-use-bytes-diff" = difference(in_use_now, in_use),
             "current-db-size-in-use-bytes" = in_use_now,
             "current-db-size-in-use" = human_bytes(in_use_now),
-            took = ?took,
+            took = %GoDuration::from_std(took),
             "finished defragmenting directory"
         );
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
 use pintle_raft::NodeId;
 use pintle_state::MemberId;
 
@@ -46,7 +47,7 @@ impl Membership<'_> {
             "local-member-id" = local_id,
             "old-leader-member-id" = local_id,
             "new-leader-member-id" = transferee,
-            took = ?self.context.now().saturating_sub(started),
+            took = %GoDuration::from_std(self.context.now().saturating_sub(started)),
             "leadership transfer finished"
         );
         Ok(())

@@ -1,5 +1,6 @@
 //! The warning that the cluster has no leader, with the members that are unreachable.
 
+use pintle_goformat::json_list;
 use pintle_state::Member;
 
 use super::Membership;
@@ -93,7 +94,7 @@ fn warn(log: MemberLog, voters: &VoterConnectivity) {
         "voting-members" = voters.count(),
         "connected-members" = voters.connected,
         quorum = voters.quorum(),
-        "unreachable-members" = ?voters.unreachable,
+        "unreachable-members" = %json_list(&voters.unreachable),
         error = "etcdserver: no leader",
         remedy = voters.remedy(),
         "the cluster has no leader"

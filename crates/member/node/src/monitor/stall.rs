@@ -10,6 +10,8 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
+
 use super::POLL_INTERVAL;
 use crate::driver::Driver;
 use crate::supervisor::DiskState;
@@ -84,7 +86,7 @@ pub(crate) async fn watch_stalls(driver: &Driver, timeout: Option<Duration>) {
                 tracing::warn!(
                     operation = operation.name,
                     path = %operation.path.display(),
-                    took = ?now.saturating_sub(operation.start),
+                    took = %GoDuration::from_std(now.saturating_sub(operation.start)),
                     remedy = "check the volume of this path, and the kernel's log",
                     "disk is stalled"
                 );
@@ -92,7 +94,7 @@ pub(crate) async fn watch_stalls(driver: &Driver, timeout: Option<Duration>) {
             }
             (DiskState::Healthy | DiskState::Slow, Some(operation), _) => {
                 let (path, took) = (operation.path.display(), now.saturating_sub(operation.start));
-                tracing::info!(%path, ?took, "disk stall has ended");
+                tracing::info!(%path, took = %GoDuration::from_std(took), "disk stall has ended");
                 stall = None;
             }
             _ => {}

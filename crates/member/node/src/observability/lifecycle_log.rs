@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use pintle_goformat::human_bytes;
+use pintle_goformat::{GoDuration, human_bytes, json_list};
 use pintle_proto::etcdserverpb::InternalRaftRequest;
 use pintle_state::{Member, MemberChange, MemberId, Rejected, Version};
 
@@ -97,7 +97,7 @@ impl MemberLog {
                 "cluster-id" = cluster,
                 "local-member-id" = local_id,
                 "added-peer-id" = %id,
-                "added-peer-peer-urls" = ?peer_urls,
+                "added-peer-peer-urls" = %json_list(peer_urls),
                 "added-peer-is-learner" = is_learner,
                 "added member"
             ),
@@ -117,7 +117,7 @@ impl MemberLog {
                 "cluster-id" = cluster,
                 "local-member-id" = local_id,
                 "updated-remote-peer-id" = %id,
-                "updated-remote-peer-urls" = ?peer_urls,
+                "updated-remote-peer-urls" = %json_list(peer_urls),
                 "updated member"
             ),
         }
@@ -151,7 +151,7 @@ impl MemberLog {
             "local-member-id" = self.member(),
             "local-member-attributes" = attributes,
             "cluster-id" = self.cluster(),
-            "publish-timeout" = ?timeout,
+            "publish-timeout" = %GoDuration::from_std(timeout),
             "published local member to cluster through raft"
         );
     }
@@ -196,7 +196,11 @@ impl MemberLog {
 
 /// Logs that the db file is open.
 pub(crate) fn db_opened(path: &Path, took: Duration) {
-    tracing::info!(path = path.display().to_string(), took = ?took, "opened backend db");
+    tracing::info!(
+        path = path.display().to_string(),
+        took = %GoDuration::from_std(took),
+        "opened backend db"
+    );
 }
 
 /// Logs that the db file is loaded.
@@ -271,7 +275,7 @@ pub(crate) fn auto_compaction_started(mode: AutoCompaction, revision: i64) {
         AutoCompaction::Off => {}
         AutoCompaction::Periodic(period) => tracing::info!(
             revision,
-            "compact-period" = ?period,
+            "compact-period" = %GoDuration::from_std(period),
             "starting auto periodic compaction"
         ),
         AutoCompaction::Revision(kept) => tracing::info!(
@@ -288,14 +292,14 @@ pub(crate) fn auto_compaction_finished(mode: AutoCompaction, revision: i64, took
         AutoCompaction::Off => {}
         AutoCompaction::Periodic(period) => tracing::info!(
             revision,
-            "compact-period" = ?period,
-            took = ?took,
+            "compact-period" = %GoDuration::from_std(period),
+            took = %GoDuration::from_std(took),
             "completed auto periodic compaction"
         ),
         AutoCompaction::Revision(kept) => tracing::info!(
             revision,
             "revision-compaction-retention" = kept,
-            took = ?took,
+            took = %GoDuration::from_std(took),
             "completed auto revision compaction"
         ),
     }
@@ -308,7 +312,7 @@ pub(crate) fn auto_compaction_failed(mode: AutoCompaction, revision: i64, refuse
         AutoCompaction::Off => {}
         AutoCompaction::Periodic(period) => tracing::warn!(
             revision,
-            "compact-period" = ?period,
+            "compact-period" = %GoDuration::from_std(period),
             error,
             "failed auto periodic compaction"
         ),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pintle_env::Clock;
+use pintle_goformat::GoDuration;
 use pintle_mvcc::RemainingRows;
 use pintle_proto::etcdserverpb::{InternalRaftRequest, RangeRequest, TxnRequest};
 use pintle_state::{OpReply, Outcome, RangeReply, Rejected, TxnReply};
@@ -61,7 +62,7 @@ impl SlowApplyLog {
             return;
         };
         tracing::warn!(
-            took = ?took,
+            took = %GoDuration::from_std(took),
             request = request_text::raft_request(request),
             response = "",
             error = rejection_text(rejected),
@@ -99,8 +100,8 @@ impl SlowApplyLog {
         let expected = self.threshold;
         // Fields that are `None` are omitted.
         tracing::warn!(
-            took = ?took,
-            "expected-duration" = ?expected,
+            took = %GoDuration::from_std(took),
+            "expected-duration" = %GoDuration::from_std(expected),
             prefix,
             request,
             response,

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
+
 use crate::Error;
 use crate::observability::request_metrics::RequestKind;
 use crate::observability::slow_apply_log::error_text;
@@ -89,7 +91,7 @@ fn warn(kind: RequestKind, took: Duration, phases: &[Phase], error: Option<Strin
     let all: Vec<_> = phases.iter().map(|(what, took)| format!("{what}: {took:?}")).collect();
     tracing::warn!(
         kind = ?kind,
-        took = ?took,
+        took = %GoDuration::from_std(took),
         mostly = longest,
         "where-the-time-went" = all.join(", "),
         error,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
+
 use crate::observability::cpu_throttling::CpuThrottling;
 
 /// A write can wait for two syncs, and is logged as slow after 300 ms by default.
@@ -23,17 +25,27 @@ impl SlowSyncLog {
     pub(crate) fn record(&mut self, now: Duration, took: Duration, throttling: &CpuThrottling) {
         if took > VERY_SLOW_SYNC {
             let cause = throttling.cause_of(took);
-            tracing::warn!(?took, "expected-duration" = ?VERY_SLOW_SYNC, cause, "slow fdatasync");
+            tracing::warn!(
+                took = %GoDuration::from_std(took),
+                "expected-duration" = %GoDuration::from_std(VERY_SLOW_SYNC),
+                cause,
+                "slow fdatasync"
+            );
         }
         if !self.is_due(now, took) {
             return;
         }
         if let Some(cause) = throttling.cause_of(took) {
-            tracing::warn!(?took, "expected-duration" = ?SLOW_SYNC, cause, "log syncs end late");
+            tracing::warn!(
+                took = %GoDuration::from_std(took),
+                "expected-duration" = %GoDuration::from_std(SLOW_SYNC),
+                cause,
+                "log syncs end late"
+            );
         } else {
             tracing::warn!(
-                ?took,
-                "expected-duration" = ?SLOW_SYNC,
+                took = %GoDuration::from_std(took),
+                "expected-duration" = %GoDuration::from_std(SLOW_SYNC),
                 remedy = "check the load of the disk, or move the log to a faster one (--wal-dir)",
                 "disk is slow; requests wait for syncs of the log"
             );

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
 use pintle_raft::{Body, Message, NodeId, ProgressState, SnapshotStatus, StepError};
 use pintle_state::{Image, SnapshotInfo};
 use tokio::sync::oneshot;
@@ -196,9 +197,9 @@ impl RaftLoop {
         let Some(exceeded) = self.heartbeats.record(to, self.now, interval) else { return };
         tracing::warn!(
             to = %pintle_state::MemberId(to.get()),
-            "heartbeat-interval" = ?interval,
-            "expected-duration" = ?interval * 2,
-            "exceeded-duration" = ?exceeded,
+            "heartbeat-interval" = %GoDuration::from_std(interval),
+            "expected-duration" = %GoDuration::from_std(interval * 2),
+            "exceeded-duration" = %GoDuration::from_std(exceeded),
             cause = self.context.cpu_throttling.cause_of(interval + exceeded),
             "leader failed to send out heartbeat on time; took too long, leader is overloaded \
              likely from slow disk"

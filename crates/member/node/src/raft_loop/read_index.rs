@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_goformat::GoDuration;
 
 use super::RaftLoop;
 use crate::Error;
@@ -157,7 +158,7 @@ impl RaftLoop {
         self.context.metrics.slow_read_index.inc();
         tracing::warn!(
             "sent-request-id" = self.pending_reads.rounds.last().map(|round| round.number),
-            "retry-timeout" = ?RETRY_AFTER,
+            "retry-timeout" = %GoDuration::from_std(RETRY_AFTER),
             "waiting for ReadIndex response took too long, retrying"
         );
     }

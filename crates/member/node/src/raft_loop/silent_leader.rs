@@ -16,6 +16,7 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
 use pintle_raft::{NodeId, StateRole};
 use pintle_state::MemberId;
 
@@ -63,7 +64,8 @@ impl RaftLoop {
             tracing::warn!(
                 "local-member-id" = %MemberId(self.context.member_id),
                 "leader-member-id" = %MemberId(leader.get()),
-                silence = ?self.now.saturating_sub(self.catch_up.contact_at()),
+                silence =
+                    %GoDuration::from_std(self.now.saturating_sub(self.catch_up.contact_at())),
                 "the machine of the leader does not answer; asking the other members for an election"
             );
             self.on_disconnected(leader);

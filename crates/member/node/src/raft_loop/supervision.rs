@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
 use pintle_proto::etcdserverpb::AlarmType;
 use pintle_raft::{NodeId, Progress, ProgressState, StateRole};
 use pintle_state::MemberId;
@@ -95,8 +96,8 @@ impl RaftLoop {
         match reason {
             Reason::StalledLog(slow) | Reason::SlowLog(slow) => tracing::warn!(
                 "transferee-member-id" = %to,
-                "local-sync-duration" = ?slow.own,
-                "quorum-sync-duration" = ?slow.others,
+                "local-sync-duration" = %GoDuration::from_std(slow.own),
+                "quorum-sync-duration" = %GoDuration::from_std(slow.others),
                 cause = self.context.cpu_throttling.cause_of(slow.own),
                 "transferring leadership because the log is much slower than those of other members"
             ),

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use pintle_env::Clock;
-use pintle_goformat::human_bytes;
+use pintle_goformat::{GoDuration, human_bytes};
 use pintle_mvcc::{Backend, CompactJob, CompactionProgress, Reader};
 use tokio::sync::watch;
 
@@ -186,7 +186,7 @@ fn log_finished(job: &CompactJob, took: Duration, backend: &Backend) {
     let hash = job.hash();
     tracing::info!(
         "compact-revision" = job.revision(),
-        took = ?took,
+        took = %GoDuration::from_std(took),
         "number-of-keys-compacted" = job.deleted(),
         hash = hash.as_ref().map(|hash| hash.hash),
         "current-db-size-bytes" = size,

@@ -13,6 +13,8 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
+
 /// Smallest number of free bytes that is worth a vacuum.
 pub(crate) const MIN_FREE_BYTES: u64 = 32 << 20;
 /// Pages that one step moves, which takes about a millisecond. Each step reads all branch pages to
@@ -126,7 +128,7 @@ impl Vacuum {
             "current-db-size-bytes-diff" = size as i64 - run.size_before as i64,
             "current-db-size-bytes" = size,
             "current-db-size-in-use-bytes" = size - free,
-            took = ?(now - run.started),
+            took = %GoDuration::from_std(now - run.started),
             "finished background vacuum of the db file"
         );
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pintle_goformat::json_list;
 use pintle_state::Member;
 use tokio::time::Instant;
 
@@ -48,13 +49,13 @@ impl V2<'_> {
             self.context.v2_members.answers().record(answers);
         if self.context.v2_members.is_enabled && !without_option.is_empty() {
             tracing::warn!(
-                members = ?without_option,
+                members = %json_list(&without_option),
                 "only some members serve the v2 API; set --enable-v2 on all of them"
             );
         }
         if !unsupported.is_empty() {
             tracing::warn!(
-                members = ?unsupported,
+                members = %json_list(&unsupported),
                 "refusing writes of the v2 API, which would stop some members; \
                  replace these by pintle or etcd 3.5"
             );

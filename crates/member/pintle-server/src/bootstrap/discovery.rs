@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use pintle_client::{ClusterClient, Error, User, Watcher};
+use pintle_goformat::GoDuration;
 use pintle_net::{ClientTls, InitialCluster, Proxies, TlsInfo};
 use pintle_proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
 use pintle_proto::mvccpb::{Event, KeyValue, event::EventType};
@@ -281,7 +282,13 @@ impl<'a> DiscoveryClient<'a> {
             return Err(reason);
         }
         let pause = self.backoff.next_pause();
-        log!(warn, self, reason, backoff = ?pause, "retry connecting to discovery service");
+        log!(
+            warn,
+            self,
+            reason,
+            backoff = %GoDuration::from_std(pause),
+            "retry connecting to discovery service"
+        );
         tokio::time::sleep(pause).await;
         Ok(())
     }

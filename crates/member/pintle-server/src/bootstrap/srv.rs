@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use pintle_config::SrvConfig;
+use pintle_goformat::json_list;
 use pintle_net::{DnsLookup, InitialCluster, Scheme};
 
 use super::Bootstrapper;
@@ -58,8 +59,8 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
             "service-name" = service,
             "server-name" = self.config.name,
             "discovery-srv" = srv.domain,
-            "advertise-peer-urls" = ?pintle_logging::list(&self.config.advertise.peer),
-            "found-cluster" = ?found.as_deref().unwrap_or_default(),
+            "advertise-peer-urls" = %json_list(&self.config.advertise.peer),
+            "found-cluster" = %json_list(found.as_deref().unwrap_or_default()),
             error = found.as_ref().err(),
             "{message}"
         );

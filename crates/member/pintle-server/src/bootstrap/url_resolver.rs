@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pintle_goformat::GoDuration;
 use pintle_net::{DnsLookup, Url};
 use tokio::time::Instant;
 
@@ -85,7 +86,7 @@ impl<L: DnsLookup> UrlResolver<'_, L> {
         tracing::warn!(
             url = url.as_str(),
             host = url.address(),
-            "retry-interval" = ?RETRY_INTERVAL,
+            "retry-interval" = %GoDuration::from_std(RETRY_INTERVAL),
             %error,
             "{message}"
         );

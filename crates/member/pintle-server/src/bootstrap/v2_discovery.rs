@@ -9,6 +9,7 @@
 use http::Method;
 use pintle_client::{DialOptions, HttpClient, HttpOptions, V2Error, V2Event, V2Node, V2Response};
 use pintle_config::V2DiscoveryConfig;
+use pintle_goformat::GoDuration;
 use pintle_net::{ClientTls, InitialCluster, Proxies, TlsInfo};
 
 use super::DiscoveryFailure;
@@ -227,7 +228,7 @@ impl V2DiscoveryClient {
         tracing::info!(
             url = self.server,
             reason,
-            backoff = ?pause,
+            backoff = %GoDuration::from_std(pause),
             "retry connecting to discovery service"
         );
         tokio::time::sleep(pause).await;

@@ -13,9 +13,10 @@ use std::process::Command;
 
 use pintle_cli::program::shell_words;
 use pintle_goformat::FileText;
-use pintle_print::finding::{Finding, Severity};
+use pintle_print::finding::Finding;
+use rustix::io::Errno;
 
-use super::server_report::{REFUSED, ServerReport};
+use super::server_report::ServerReport;
 use crate::Error;
 
 /// The options in a file.
@@ -63,13 +64,17 @@ pub(super) fn of_process(dir: &Path) -> io::Result<ServerReport> {
 }
 
 fn check_process(dir: &Path) -> io::Result<Vec<Finding>> {
-    let mut findings = of_process(dir)?.findings();
-    if fs::read_link(dir.join("ns/mnt")).ok() != fs::read_link("/proc/self/ns/mnt").ok() {
-        for finding in findings.iter_mut().filter(|it| it.text.contains("no such file")) {
-            let text = finding.text.replace(REFUSED, "not all options were checked");
-            *finding = Finding::warning(text, "etcd sees other files: run this in its container");
-        }
-    }
+    let mut report = of_process(dir)?;
+    let sees_other_files =
+        fs::read_link(dir.join("ns/mnt")).ok() != fs::read_link("/proc/self/ns/mnt").ok();
+    let no_file = pintle_goformat::os_error_text(&Errno::NOENT.into());
+    let unchecked =
+        report.problems.extract_if(.., |it| sees_other_files && it.text.contains(&no_file));
+    let mut findings = Vec::from_iter(unchecked.map(|problem| {
+        let text = format!("not all options were checked: {}", problem.text);
+        Finding::warning(text, "etcd sees other files: run this in its container")
+    }));
+    findings.extend(report.findings());
     Ok(findings)
 }
 
@@ -139,17 +144,17 @@ fn check_some_flags(flags: &[String], source: &str) -> io::Result<Vec<Finding>> 
     if flags.is_empty() {
         return Ok(vec![Finding::error(text, remedy)]);
     }
-    let mut findings = run(server_command()?.args(flags))?;
-    if findings.iter().all(|finding| finding.severity != Severity::Error) {
-        findings.push(Finding::warning(text, remedy));
-        return Ok(findings);
+    let mut report = ServerReport::of(server_command()?.args(flags))?;
+    if !report.has_problems() {
+        return Ok(report.findings().into_iter().chain([Finding::warning(text, remedy)]).collect());
     }
-    let is_unknown_flag = |text: &str| text.contains("not defined") && !text.ends_with(": -c");
-    findings.retain(|finding| are_literal(flags) || is_unknown_flag(&finding.text));
-    for finding in &mut findings {
-        finding.text = finding.text.replace(REFUSED, "the flags alone would be refused");
+    let mut findings = vec![Finding::error(text, remedy)];
+    for problem in std::mem::take(&mut report.problems) {
+        if are_literal(flags) || problem.unknown_flag.as_ref().is_some_and(|flag| flag != "-c") {
+            findings.push(problem.error("the flags alone would be refused"));
+        }
     }
-    findings.insert(0, Finding::error(text, remedy));
+    findings.extend(report.findings().into_iter().filter(|_| are_literal(flags)));
     Ok(findings)
 }
 

@@ -7,21 +7,36 @@ use std::process::Command;
 use pintle_print::finding::Finding;
 use serde::Deserialize;
 
-pub(super) const REFUSED: &str = "option refused";
-
 #[derive(Debug, Deserialize)]
 pub(super) struct ServerReport {
     /// The value that each option would have.
     settings: BTreeMap<String, String>,
     ignored: Vec<String>,
-    warnings: Vec<String>,
-    problems: Vec<Problem>,
+    warnings: Vec<Warning>,
+    pub(super) problems: Vec<Problem>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Problem {
+struct Warning {
     text: String,
+    is_harmless: bool,
+}
+
+/// A reason for which the server would not start.
+#[derive(Debug, Deserialize)]
+pub(super) struct Problem {
+    pub(super) text: String,
     advice: Option<String>,
+    /// The flag with one dash, if no option has its name.
+    pub(super) unknown_flag: Option<String>,
+}
+
+impl Problem {
+    /// Returns the error, after the words that say what follows from it.
+    pub(super) fn error(&self, outcome: &str) -> Finding {
+        let advice = self.advice.as_deref().unwrap_or_default();
+        Finding::error(format!("{outcome}: {}", self.text), advice)
+    }
 }
 
 impl ServerReport {
@@ -40,13 +55,10 @@ impl ServerReport {
 
     /// Returns an error for each problem, and a warning for what is ignored or doubtful.
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let errors = self.problems.iter().map(|Problem { text, advice }| {
-            Finding::error(format!("{REFUSED}: {text}"), advice.as_deref().unwrap_or_default())
-        });
+        let errors = self.problems.iter().map(|problem| problem.error("option refused"));
         let ignored = self.ignored.iter().map(|text| format!("option without effect: {text}"));
-        // The old etcd may not know the new name of a flag, and pintle can share a port.
-        let matters = |it: &&String| !it.contains("is applied;") && !it.contains("on single port");
-        let warnings = self.warnings.iter().filter(matters).map(|text| format!("option: {text}"));
+        let warnings = self.warnings.iter().filter(|it| !it.is_harmless);
+        let warnings = warnings.map(|it| format!("option: {}", it.text));
         errors.chain(ignored.chain(warnings).map(|text| Finding::warning(text, ""))).collect()
     }
 }
