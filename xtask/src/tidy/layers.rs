@@ -44,7 +44,7 @@ const CRATES: &[Crate] = &[
     row(5, "restore", &["print", "raft", "node"]),
     row(5, "targets", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(4, "backup", &["raft", "wal"]),
-    row(4, "net", &["proto", "env", "raft", "wal", "bolt", "mvcc", "state"]),
+    row(4, "net", &["proto", "raft", "wal", "bolt", "mvcc", "state"]),
     row(4, "node", &["cli"]),
     row(4, "print", &["raft", "wal", "bolt", "mvcc", "state"]),
     // It must not depend on the clock, the log or the leader.

@@ -4,10 +4,10 @@
 //! has it. So whichever member uploads after an outage leaves no gap.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use pintle_env::Clock;
+use pintle_env::{Clock, Unpoisoned as _};
 use pintle_proto::raftpb::{Entry, EntryType};
 use pintle_state::{State, Views};
 
@@ -182,7 +182,7 @@ impl Buffer {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock().unpoisoned()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Compares the logs of two runs. Only the id of a request tells two histories apart: cluster id,
 //! term and index repeat after a wipe, a restore or a clone.
 
-use std::sync::PoisonError;
+use pintle_env::Unpoisoned as _;
 
 use crate::secrets::has_secret_field;
 use crate::segment::{self, Record};
@@ -118,7 +118,7 @@ fn have_contrary_names(earlier: &Run, later: &Run) -> bool {
 }
 
 fn have_contrary_logs(store: &Store, runs: [&Run; 2]) -> Result<bool, Error> {
-    let agreements = || store.agreements.lock().unwrap_or_else(PoisonError::into_inner);
+    let agreements = || store.agreements.lock().unpoisoned();
     let (ids, index) = (runs.map(|run| run.id), last_common_index(runs));
     let overlap = runs.iter().all(|run| run.segment_with(index).is_some());
     if agreements().get(&ids) == Some(&index) {

@@ -3,9 +3,8 @@
 //! Each is, in big-endian numbers: time (8 bytes), revision after it (8), index (8), term (8), type
 //! (4), the length of its data (4), and the data.
 
-use std::sync::PoisonError;
-
 use bytes::{Buf as _, BufMut as _, Bytes};
+use pintle_env::Unpoisoned as _;
 use pintle_proto::raftpb::{Entry, EntryType};
 
 use crate::listing::list_log;
@@ -81,7 +80,7 @@ fn read_object(store: &Store, name: &SegmentName) -> Result<Vec<Record>, Error> 
 }
 
 fn read_from_merged(store: &Store, name: &SegmentName) -> Result<Option<Vec<Record>>, Error> {
-    let mut last = store.last_merged.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = store.last_merged.lock().unpoisoned();
     if !last.as_ref().is_some_and(|(merged, _)| merged.replaces(name)) {
         let listed = list_log(store, name.run, name.sequence)?;
         let Some(merged) = listed.into_iter().find(|merged| merged.replaces(name)) else {

@@ -2,9 +2,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::num::NonZeroU64;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 
 use crate::facts::Fact;
 use crate::names::ROOT;
@@ -59,12 +60,12 @@ impl Store {
     }
 
     pub fn keys(&self) -> Keys {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.keys.lock().unpoisoned().clone()
     }
 
     /// Changes the keys, also those of its clones.
     pub fn set_keys(&self, keys: Keys) {
-        *self.keys.lock().unwrap_or_else(PoisonError::into_inner) = keys;
+        *self.keys.lock().unpoisoned() = keys;
     }
 
     pub(crate) fn has_key(&self) -> bool {

@@ -3,11 +3,12 @@
 use std::io::{self, ErrorKind};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use pintle_backup::{Target, Visitor};
+use pintle_env::Unpoisoned as _;
 
 /// The sum of the pauses after which a request is given up.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -44,9 +45,9 @@ impl Patient {
 
     /// Waits, and returns false if the target is cancelled meanwhile.
     fn pause(&self, time: Duration) -> bool {
-        let is_cancelled = self.is_cancelled.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_cancelled = self.is_cancelled.lock().unpoisoned();
         let waited = self.cancelled.wait_timeout_while(is_cancelled, time, |it| !*it);
-        !*waited.unwrap_or_else(PoisonError::into_inner).0
+        !*waited.unpoisoned().0
     }
 
     fn repeat<T>(&self, name: &str, mut request: impl FnMut() -> io::Result<T>) -> io::Result<T> {
@@ -98,7 +99,7 @@ impl Target for Patient {
     }
 
     fn cancel(&self) {
-        *self.is_cancelled.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.is_cancelled.lock().unpoisoned() = true;
         self.cancelled.notify_all();
         self.target.cancel();
     }

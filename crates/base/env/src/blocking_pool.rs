@@ -14,9 +14,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use crate::Unpoisoned as _;
+
 /// The time after which a thread without work ends.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-const NOT_POISONED: &str = "no holder of this lock panics";
 
 type Job = Box<dyn FnOnce() + Send>;
 type Spawn = fn(Job) -> io::Result<JoinHandle<()>>;
@@ -97,7 +98,7 @@ impl Drop for BlockingPool {
         changed.notify_all();
         let (state, waited) = changed
             .wait_timeout_while(self.handle.state(), self.stop_timeout, |state| state.busy > 0)
-            .expect(NOT_POISONED);
+            .unpoisoned();
         drop(state);
         if !waited.timed_out() {
             handles.into_iter().for_each(|thread| drop(thread.join()));
@@ -153,12 +154,7 @@ impl PoolHandle {
         let is_idle = |state: &mut State| state.queue.is_empty() && !state.is_closed;
         let mut state = self.state();
         loop {
-            state = self
-                .0
-                .changed
-                .wait_timeout_while(state, idle_timeout, is_idle)
-                .expect(NOT_POISONED)
-                .0;
+            state = self.0.changed.wait_timeout_while(state, idle_timeout, is_idle).unpoisoned().0;
             let Some(job) = state.queue.pop_front() else { break };
             state.busy += 1;
             drop(state);
@@ -172,7 +168,7 @@ impl PoolHandle {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().expect(NOT_POISONED)
+        self.0.state.lock().unpoisoned()
     }
 }
 

@@ -13,7 +13,9 @@ pub use enabled::{InvalidTerms, configure_failpoint, failpoint, failpoints};
 #[cfg(feature = "failpoints")]
 mod enabled {
     use std::collections::BTreeMap;
-    use std::sync::{Mutex, MutexGuard, PoisonError};
+    use std::sync::{Mutex, MutexGuard};
+
+    use crate::Unpoisoned as _;
     use std::time::Duration;
 
     static ACTIVE: Mutex<BTreeMap<String, ActiveFailpoint>> = Mutex::new(BTreeMap::new());
@@ -33,7 +35,7 @@ mod enabled {
     }
 
     fn active() -> MutexGuard<'static, BTreeMap<String, ActiveFailpoint>> {
-        ACTIVE.lock().unwrap_or_else(PoisonError::into_inner)
+        ACTIVE.lock().unpoisoned()
     }
 
     /// Runs the action of a failpoint, if [`configure_failpoint`] has set one.

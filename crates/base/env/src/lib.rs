@@ -11,7 +11,8 @@
 //!
 //! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
 //! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`,
-//! `timed_disk`, `read_timeout`, `threads`, `blocking_pool`, `bulk_memory`, `freed_memory`.
+//! `timed_disk`, `read_timeout`, `threads`, `poison`, `blocking_pool`, `bulk_memory`,
+//! `freed_memory`.
 
 mod blocking_pool;
 mod bulk_memory;
@@ -22,6 +23,7 @@ mod disk;
 mod failpoint;
 mod freed_memory;
 mod open_watch;
+mod poison;
 mod random;
 mod read_timeout;
 mod real_disk;
@@ -41,6 +43,7 @@ pub use failpoint::failpoint;
 #[cfg(feature = "failpoints")]
 pub use failpoint::{InvalidTerms, configure_failpoint, failpoints};
 pub use freed_memory::{COLLECT_INTERVAL, collect_freed_memory, set_memory_collector};
+pub use poison::Unpoisoned;
 pub use random::Random;
 pub use read_timeout::with_read_timeout;
 pub use real_disk::RealDisk;

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use std::{fs, io};
 
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
 use crate::Clock;
+use crate::Unpoisoned as _;
 
 /// The longest time for which a file counts as open. Some programs never close it.
 const MAX_OPEN_TIME: Duration = Duration::from_secs(3600);
@@ -117,7 +118,7 @@ impl Inotify {
 }
 
 fn instance() -> MutexGuard<'static, Option<Inotify>> {
-    INOTIFY.lock().unwrap_or_else(PoisonError::into_inner)
+    INOTIFY.lock().unpoisoned()
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::Unpoisoned as _;
 use crate::disk::{Access, Disk, File};
 
 /// Removed and replaced files whose space is still to be freed.
@@ -43,7 +44,7 @@ impl RemovedFiles {
     }
 
     fn files(&self) -> MutexGuard<'_, Vec<Arc<dyn File>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock().unpoisoned()
     }
 }
 

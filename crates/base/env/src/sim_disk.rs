@@ -16,13 +16,14 @@ mod tree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 pub use faults::DiskCall;
 use faults::{CallOutcome, Faults, power_failure};
 use tree::{FileTree, InodeId};
 
 use crate::Random;
+use crate::Unpoisoned as _;
 use crate::disk::{Access, Disk, File};
 
 /// A simulated disk. Clones share it. The root directory `/` always exists.
@@ -69,7 +70,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, DiskState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unpoisoned()
     }
 
     /// Simulates a power failure. Returns the disk after it. All later calls on the old one fail.

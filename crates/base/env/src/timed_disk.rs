@@ -3,9 +3,10 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::Unpoisoned as _;
 use crate::{Access, Clock, Disk, DiskSpace, File, Ownership, read_timeout};
 
 /// A disk that passes all calls to another one, and knows its [`Disk::oldest_operation`].
@@ -42,7 +43,7 @@ struct PendingOperations {
 
 impl PendingOperations {
     fn slots(&self) -> MutexGuard<'_, Vec<Option<PendingOperation>>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.lock().unpoisoned()
     }
 
     /// Runs a call, which counts as pending meanwhile.

@@ -33,10 +33,10 @@ mod sampling;
 mod scoped;
 mod terminal;
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::{Duration, SystemTime};
 
-use pintle_env::Clock;
+use pintle_env::{Clock, Unpoisoned as _};
 
 pub use config::{JOURNAL, LogConfig};
 pub use level::Level;
@@ -127,7 +127,7 @@ impl Logger {
     /// [`configure`](Self::configure).
     pub fn start_queues(&self) {
         match Outputs::queued_stderr() {
-            Ok(all) => self.sink.write().unwrap_or_else(PoisonError::into_inner).outputs = all,
+            Ok(all) => self.sink.write().unpoisoned().outputs = all,
             Err(error) => tracing::warn!(%error, "failed to start the thread of the log"),
         }
     }
@@ -145,18 +145,18 @@ impl Logger {
 
     /// Writes plain text to standard error, after the lines so far.
     pub fn print_to_stderr(&self, text: String) {
-        let sink = self.sink.read().unwrap_or_else(PoisonError::into_inner);
+        let sink = self.sink.read().unpoisoned();
         sink.outputs.write_to_stderr(&sink.rendered(text, self.clock.unix()));
     }
 
     fn outputs(&self) -> Outputs {
-        self.sink.read().unwrap_or_else(PoisonError::into_inner).outputs.clone()
+        self.sink.read().unpoisoned().outputs.clone()
     }
 
     /// Replaces level, format and outputs.
     pub fn configure(&self, config: &LogConfig) -> Result<(), OutputError> {
         let outputs = self.outputs().open(config, &self.clock)?;
-        let mut sink = self.sink.write().unwrap_or_else(PoisonError::into_inner);
+        let mut sink = self.sink.write().unpoisoned();
         sink.level = config.level;
         sink.format = config.format;
         sink.outputs = outputs;
@@ -167,11 +167,11 @@ impl Logger {
 
     /// Returns the lowest level that is written.
     fn level(&self) -> Level {
-        self.sink.read().unwrap_or_else(PoisonError::into_inner).level
+        self.sink.read().unpoisoned().level
     }
 
     fn write(&self, level: Level, logger: Option<&str>, caller: &str, message: &str, fields: &str) {
-        let sink = self.sink.read().unwrap_or_else(PoisonError::into_inner);
+        let sink = self.sink.read().unpoisoned();
         let unix = self.clock.unix();
         if level < sink.level || !sink.sampler.allows(level, message, unix) {
             return;

@@ -6,10 +6,10 @@ use std::io::{self, Write};
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use pintle_env::{Clock, RealClock};
+use pintle_env::{Clock, RealClock, Unpoisoned as _};
 use pintle_goformat::{os_error_text, quoted};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
@@ -196,7 +196,7 @@ fn write_inherited(descriptor: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<(
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unpoisoned()
 }
 
 /// Fails if an output could not be opened. It creates no file.

@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
+use pintle_env::Unpoisoned as _;
 
 use crate::line::{self, Fields, LineHeader};
 use crate::{Format, Level, layer};
@@ -144,7 +145,7 @@ impl Shared {
         loop {
             let is_idle = |state: &mut State| state.lines.is_empty() && !state.is_closed;
             let state = self.added.wait_while(self.lock(), is_idle);
-            let mut state = state.unwrap_or_else(PoisonError::into_inner);
+            let mut state = state.unpoisoned();
             let Some(line) = state.pop() else { return };
             let finished = state.added - state.lines.len() as u64;
             unreported += std::mem::take(&mut state.dropped);
@@ -162,7 +163,7 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unpoisoned()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Ways to keep the events of one future or thread out of the log of the process.
 
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use jiff::tz::TimeZone;
+use pintle_env::Unpoisoned as _;
 use tracing::Dispatch;
 use tracing::instrument::WithSubscriber as _;
 use tracing::level_filters::LevelFilter;
@@ -49,7 +50,7 @@ impl Capture {
 
     /// Returns the lines so far.
     pub fn text(&self) -> String {
-        String::from_utf8_lossy(&self.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into()
+        String::from_utf8_lossy(&self.bytes.lock().unpoisoned()).into()
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::tz::{Offset, TimeZone};
-use pintle_env::{Clock, ManualClock};
+use pintle_env::{Clock, ManualClock, Unpoisoned as _};
 use pintle_goformat::{GoDuration, json_list};
 use tracing_subscriber::layer::SubscriberExt;
 
@@ -45,7 +45,7 @@ impl LogCapture {
     }
 
     fn text(&self) -> String {
-        let bytes = std::mem::take(&mut *self.bytes.lock().expect("the lock is not poisoned"));
+        let bytes = std::mem::take(&mut *self.bytes.lock().unpoisoned());
         String::from_utf8(bytes).expect("valid UTF-8")
     }
 

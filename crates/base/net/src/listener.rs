@@ -6,10 +6,11 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::time::Instant;
@@ -264,7 +265,7 @@ impl Listener {
     }
 
     fn note_limit(&self) {
-        let mut limited_at = self.limited_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limited_at = self.limited_at.lock().unpoisoned();
         if limited_at.replace(Instant::now()).is_none_or(|at| at.elapsed() >= LIMIT_LOG_PAUSE) {
             self.limit.log_reached();
         }

@@ -13,6 +13,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
+use pintle_env::Unpoisoned as _;
+
 /// The number of polls in a turn. A turn costs one system call.
 const TURN_POLLS: u64 = 32;
 
@@ -85,7 +87,7 @@ impl AddressTurns {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock().unpoisoned()
     }
 }
 

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use pintle_net::{CertificateInfo, needs_renewal};
 use pintle_proto::pintlepb::ClientCertificate;
 use tokio::time::Instant;
@@ -56,7 +57,7 @@ pub(crate) struct CertificateUse {
 
 impl ClientCertificates {
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unpoisoned()
     }
 
     pub(crate) fn add(&self, info: &CertificateInfo, address: Option<IpAddr>) -> CertificateUse {

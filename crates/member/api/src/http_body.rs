@@ -11,6 +11,7 @@ use http::{Response, request};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Frame, SizeHint};
+use pintle_env::Unpoisoned as _;
 
 use crate::connection_info::ConnectionInfo;
 use crate::rpc::{BoxFuture, Caller};
@@ -101,12 +102,12 @@ pub(crate) struct Upgraded {
 impl Upgraded {
     /// Sets the task.
     pub(crate) fn set(&self, session: BoxFuture<()>) {
-        *self.session.lock().expect("no holder of this lock panics") = Some(session);
+        *self.session.lock().unpoisoned() = Some(session);
     }
 
     /// Takes the task out; `None` if the connection was not upgraded.
     pub(crate) fn take(&self) -> Option<BoxFuture<()>> {
-        self.session.lock().expect("no holder of this lock panics").take()
+        self.session.lock().unpoisoned().take()
     }
 }
 
@@ -170,7 +171,7 @@ struct Content {
 
 impl Upload {
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().expect("no holder of this lock panics")
+        self.content.lock().unpoisoned()
     }
 
     /// Returns the body for the handler.

@@ -12,6 +12,7 @@ use http::header::{CONNECTION, HeaderValue};
 use http_body_util::BodyExt as _;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use pintle_env::Unpoisoned as _;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -245,7 +246,7 @@ impl<IO> SharedStream<IO> {
     }
 
     fn inner(&self) -> MutexGuard<'_, PrefixedStream<IO>> {
-        self.inner.lock().expect("no holder of this lock panics")
+        self.inner.lock().unpoisoned()
     }
 }
 

@@ -10,8 +10,9 @@ mod stream;
 mod table;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use pintle_env::Unpoisoned as _;
 use pintle_proto::key_range::prefix_at_depth;
 use pintle_proto::pintlepb::Load;
 
@@ -71,7 +72,7 @@ impl LoadRecorder {
     }
 
     fn recordings(&self) -> MutexGuard<'_, [Option<Tables>; MAX_RECORDINGS]> {
-        self.recordings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recordings.lock().unpoisoned()
     }
 }
 

@@ -4,9 +4,10 @@
 //! takes a substantial part of it. A member that its data has filled still takes ordinary numbers
 //! of clients and watches, and a member with room takes any number.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use tokio::time::Instant;
 
 /// The time for which a measurement is used. It costs as much as several watches.
@@ -44,7 +45,7 @@ impl MemoryPressure {
     }
 
     fn used_bytes(&self) -> usize {
-        let mut measured = self.measured.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut measured = self.measured.lock().unpoisoned();
         measured.take_if(|(at, _)| at.elapsed() >= MEASUREMENT_AGE);
         let measure = || (Instant::now(), (self.measure)().unwrap_or(0) as usize);
         measured.get_or_insert_with(measure).1

@@ -18,10 +18,11 @@ mod store_check;
 mod survey;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use pintle_mvcc::{KeyRange, Reader, Usage};
 use pintle_node::{Node, RequiredPermission};
 use pintle_proto::etcdserverpb::request_op::Request;
@@ -83,7 +84,7 @@ impl Drop for Reservation<'_> {
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    ledger.lock().unpoisoned()
 }
 
 impl Quotas {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use pintle_env::nanos;
+use pintle_env::{Unpoisoned as _, nanos};
 use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, RangeRequest, TxnRequest, WatchCreateRequest,
@@ -184,7 +184,7 @@ impl Span {
 
     /// Begins a child span.
     pub(crate) fn child(&self, name: &str, attributes: Vec<KeyValue>) -> Option<Arc<Self>> {
-        let data = self.data.lock().expect("no holder of this lock panics");
+        let data = self.data.lock().unpoisoned();
         let child = otel::Span {
             trace_id: data.trace_id.clone(),
             span_id: random(8)?,
@@ -202,7 +202,7 @@ impl Span {
 
     /// Adds an event, unless the span has [`MAX_EVENTS`] already.
     pub(crate) fn event(&self, name: &str, attributes: Vec<KeyValue>) {
-        let mut data = self.data.lock().expect("no holder of this lock panics");
+        let mut data = self.data.lock().unpoisoned();
         if data.events.len() < MAX_EVENTS {
             let time_unix_nano = self.now(&data);
             data.events.push(Event { time_unix_nano, name: name.to_owned(), attributes });
@@ -211,7 +211,7 @@ impl Span {
 
     /// Records the result of the call.
     pub(crate) fn set_outcome(&self, refused: Option<&Status>) {
-        let mut data = self.data.lock().expect("no holder of this lock panics");
+        let mut data = self.data.lock().unpoisoned();
         let code = refused.map_or(Code::Ok, |status| status.code);
         data.attributes.push(text("rpc.response.status_code", canonical_name(code).as_bytes()));
         // Errors that the client caused are not marked as errors of the server.

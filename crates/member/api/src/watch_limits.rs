@@ -8,9 +8,10 @@
 //! An ordinary watch weighs 1.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::time::Instant;
 
@@ -106,7 +107,7 @@ impl WatchLimits {
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unpoisoned()
     }
 
     fn add(&self, client: &ClientId, added: Usage) -> Result<(), Status> {

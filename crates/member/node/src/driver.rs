@@ -13,8 +13,9 @@ mod tests;
 pub(crate) mod workers;
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
+use pintle_env::Unpoisoned as _;
 use pintle_mvcc::Hub;
 use pintle_state::{V2Tree, Views};
 use tokio::sync::Semaphore;
@@ -86,12 +87,12 @@ impl Driver {
 
     /// Returns the current state.
     pub(crate) fn views(&self) -> Arc<Views> {
-        Arc::clone(&self.views.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.views.read().unpoisoned())
     }
 
     /// Replaces the state that readers see.
     fn replace_views(&self, views: Views) {
-        *self.views.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(views);
+        *self.views.write().unpoisoned() = Arc::new(views);
     }
 
     /// Locks the raft loop. If a holder of the lock has panicked, the member fails. The holder may

@@ -7,10 +7,11 @@ pub(crate) mod append_stats;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use pintle_proto::etcdserverpb::Member;
 use pintle_proto::raftpb;
 use tokio::sync::Notify;
@@ -240,16 +241,16 @@ impl PeersHandle {
     /// Records whether the version of a member could be fetched. Returns whether that has changed,
     /// so that a member that is down is logged once.
     pub(crate) fn record_version_result(&self, member: u64, is_known: bool) -> bool {
-        let mut without = self.without_version.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut without = self.without_version.lock().unpoisoned();
         if is_known { without.remove(&member) } else { without.insert(member) }
     }
 
     pub(crate) fn learner_limits(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
-        self.learner_limits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.learner_limits.lock().unpoisoned()
     }
 
     pub(crate) fn ask(&self, question: Question) {
-        self.questions.lock().unwrap_or_else(PoisonError::into_inner).insert(question);
+        self.questions.lock().unpoisoned().insert(question);
         self.has_questions.notify_one();
     }
 
@@ -258,7 +259,7 @@ impl PeersHandle {
     }
 
     pub(crate) fn take_questions(&self) -> BTreeSet<Question> {
-        std::mem::take(&mut self.questions.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.questions.lock().unpoisoned())
     }
 
     /// Sets the transport. Later calls have no effect.

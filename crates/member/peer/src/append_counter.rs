@@ -1,9 +1,10 @@
 //! Counts and times the appends that are exchanged with other members, for `/v2/stats`.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use pintle_node::{AppendRate, FollowerStats, Latency};
 use pintle_proto::raftpb::{Message, MessageType};
 use tokio::time::Instant;
@@ -120,7 +121,7 @@ impl Latencies {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unpoisoned()
 }
 
 pub(crate) fn is_append(message: &Message) -> bool {

@@ -13,6 +13,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use pintle_env::Unpoisoned as _;
 pub use pintle_net::Dialer;
 use pintle_net::Url;
 
@@ -223,11 +224,11 @@ impl ConnectionPool {
 
     /// Closes the idle connections, so that the next request gets a new one.
     pub(crate) fn close_idle(&self) {
-        self.idle.lock().expect("no thread panics with this lock").clear();
+        self.idle.lock().unpoisoned().clear();
     }
 
     fn take_idle(&self, url: &str) -> Option<SendRequest<Body>> {
-        let mut idle = self.idle.lock().expect("no thread panics with this lock");
+        let mut idle = self.idle.lock().unpoisoned();
         idle.retain(|(_, sender)| !sender.is_closed());
         // The last used one is taken, so that the other member closes those that are not needed.
         let index = idle.iter().rposition(|(idle_url, _)| idle_url == url)?;
@@ -235,7 +236,7 @@ impl ConnectionPool {
     }
 
     fn return_idle(&self, url: &str, sender: SendRequest<Body>) {
-        let mut idle = self.idle.lock().expect("no thread panics with this lock");
+        let mut idle = self.idle.lock().unpoisoned();
         if idle.len() < MAX_IDLE_CONNECTIONS && !sender.is_closed() {
             idle.push((url.to_owned(), sender));
         }

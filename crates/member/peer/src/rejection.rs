@@ -1,9 +1,10 @@
 //! Rejected requests between members, and warnings about them.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use http::StatusCode;
+use pintle_env::Unpoisoned as _;
 use tokio::time::Instant;
 
 use crate::http_client::RequestError;
@@ -173,7 +174,7 @@ pub(crate) struct Rejections {
 
 impl Rejections {
     fn occurrences(&self) -> MutexGuard<'_, Vec<Occurrence>> {
-        self.occurrences.lock().unwrap_or_else(PoisonError::into_inner)
+        self.occurrences.lock().unpoisoned()
     }
 
     /// Records that a request from or to a member was rejected. Returns whether to log it.

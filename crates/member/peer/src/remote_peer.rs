@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use http::HeaderMap;
+use pintle_env::Unpoisoned as _;
 use pintle_goformat::json_list;
 use pintle_proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
@@ -118,7 +119,7 @@ impl RemotePeer {
 
     /// Returns the URL to try next.
     pub(crate) fn url(&self) -> String {
-        let urls = self.urls.lock().expect("no thread panics with this lock");
+        let urls = self.urls.lock().unpoisoned();
         let index = self.url_index.load(Ordering::Relaxed) % urls.len().max(1);
         urls.get(index).cloned().unwrap_or_default()
     }
@@ -131,11 +132,11 @@ impl RemotePeer {
     }
 
     pub(crate) fn set_urls(&self, urls: Vec<String>) {
-        *self.urls.lock().expect("no thread panics with this lock") = urls;
+        *self.urls.lock().unpoisoned() = urls;
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
-        self.urls.lock().expect("no thread panics with this lock").clone()
+        self.urls.lock().unpoisoned().clone()
     }
 
     /// Records what the member says about itself when it requests a stream.
@@ -145,11 +146,11 @@ impl RemotePeer {
     }
 
     pub(crate) fn set_advertised_urls(&self, urls: Vec<String>) {
-        *self.advertised_urls.lock().expect("no thread panics with this lock") = urls;
+        *self.advertised_urls.lock().unpoisoned() = urls;
     }
 
     pub(crate) fn advertised_urls(&self) -> Vec<String> {
-        self.advertised_urls.lock().expect("no thread panics with this lock").clone()
+        self.advertised_urls.lock().unpoisoned().clone()
     }
 
     /// Returns whether the other member has a connection to this one, for a stream.
@@ -212,7 +213,7 @@ impl RemotePeer {
     }
 
     fn log_dropped(&self, message_type: MessageType) {
-        let mut logged_at = self.drop_logged_at.lock().expect("no thread panics with this lock");
+        let mut logged_at = self.drop_logged_at.lock().unpoisoned();
         if logged_at.is_some_and(|time| time.elapsed() < DROP_LOG_INTERVAL) {
             return;
         }
@@ -235,7 +236,7 @@ impl RemotePeer {
     }
 
     fn active_streams(&self) -> MutexGuard<'_, ActiveStreams> {
-        self.active_streams.lock().expect("no thread panics with this lock")
+        self.active_streams.lock().unpoisoned()
     }
 
     /// Logs a warning if the other member has rejected a request and the rejection is new. Returns
@@ -335,14 +336,14 @@ impl RemotePeer {
 
     /// Adds a task that is aborted when this peer is stopped.
     pub(crate) fn add_task(&self, task: AbortHandle) {
-        let mut tasks = self.tasks.lock().expect("no thread panics with this lock");
+        let mut tasks = self.tasks.lock().unpoisoned();
         tasks.retain(|task| !task.is_finished());
         tasks.push(task);
     }
 
     /// Aborts all tasks and closes the streams.
     pub(crate) fn stop(&self) {
-        for task in self.tasks.lock().expect("no thread panics with this lock").drain(..) {
+        for task in self.tasks.lock().unpoisoned().drain(..) {
             task.abort();
         }
         self.msgapp_writer.close();

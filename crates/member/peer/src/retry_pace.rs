@@ -4,10 +4,11 @@
 //! these attempts would delay the messages between the voters. So a learner that has been away for
 //! some seconds is tried once a second, and at once when it calls.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -60,7 +61,7 @@ impl RetryPace {
 
     /// Returns whether a heartbeat is posted to a member that has no stream.
     pub(crate) fn posts_heartbeat(&self) -> bool {
-        let mut last = self.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_heartbeat.lock().unpoisoned();
         let is_due = !self.is_away() || last.is_none_or(|last| last.elapsed() >= LONG_PAUSE);
         if is_due {
             *last = Some(Instant::now());

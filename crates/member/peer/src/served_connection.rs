@@ -4,9 +4,10 @@
 //! `peer`. The socket does not block. Whatever it does not take at once is left to that thread.
 
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
+use pintle_env::Unpoisoned as _;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -45,7 +46,7 @@ impl Drop for EndOnDrop<'_> {
 
 impl ServedConnection {
     fn work(&self) -> MutexGuard<'_, Option<Work>> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+        self.work.lock().unpoisoned()
     }
 
     /// Runs the future that serves the connection, until it ends or the connection is closed.

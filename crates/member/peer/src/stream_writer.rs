@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use hyper::body::Frame;
+use pintle_env::Unpoisoned as _;
 use pintle_node::OutgoingStream;
 use pintle_proto::raftpb::Message;
 use prometheus::IntCounter;
@@ -85,7 +86,7 @@ impl StreamWriter {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no thread panics with this lock")
+        self.state.lock().unpoisoned()
     }
 
     /// Queues a message for the stream. Call [`StreamWriter::wake`] after the last message of a

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, header};
+use pintle_env::Unpoisoned as _;
 use pintle_node::{
     AppendStats, DbSnapshot, HashKv, LeaseTimeToLive, Node, OutgoingStream, Peer, PeerError,
     PeerHash, PeerHealth, PeerReport, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
@@ -138,11 +139,11 @@ impl Transport {
             peer.stop();
         }
         self.shared.stop.send_replace(true);
-        if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(thread) = self.thread.lock().unpoisoned().take() {
             // A panic was reported when it happened.
             let _ = thread.join();
         }
-        self.shared.node.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.shared.node.write().unpoisoned().take();
     }
 }
 
@@ -155,23 +156,23 @@ impl Drop for Transport {
 impl Shared {
     /// Returns the node, or `None` after the transport has stopped.
     pub(crate) fn node(&self) -> Option<Node> {
-        self.node.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.node.read().unpoisoned().clone()
     }
 
     fn peers_mut(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<u64, Arc<RemotePeer>>> {
-        self.peers.write().unwrap_or_else(PoisonError::into_inner)
+        self.peers.write().unpoisoned()
     }
 
     pub(crate) fn peer(&self, id: u64) -> Option<Arc<RemotePeer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        self.peers.read().unpoisoned().get(&id).cloned()
     }
 
     pub(crate) fn all_peers(&self) -> Vec<Arc<RemotePeer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.peers.read().unpoisoned().values().cloned().collect()
     }
 
     fn remotes(&self) -> MutexGuard<'_, HashMap<u64, Arc<RemotePeer>>> {
-        self.remotes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.remotes.lock().unpoisoned()
     }
 
     pub(crate) fn insert_headers(&self, headers: &mut HeaderMap) {
@@ -346,7 +347,7 @@ impl PeerTransport for Transport {
     }
 
     fn send(&self, messages: &mut Vec<raftpb::Message>) {
-        let peers = self.shared.peers.read().unwrap_or_else(PoisonError::into_inner);
+        let peers = self.shared.peers.read().unpoisoned();
         let mut peers_to_wake: Vec<&Arc<RemotePeer>> = Vec::new();
         for message in messages.drain(..) {
             let to = message.to();

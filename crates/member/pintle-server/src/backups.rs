@@ -20,7 +20,7 @@ mod upkeep;
 
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
@@ -28,7 +28,7 @@ use pintle_api::{BackupHandlers, Services};
 use pintle_backup::{Buffer, Directory, Identity, Keys, RunId, Store};
 use pintle_config::MemberConfig;
 use pintle_datadir::{MemberDir, OwnFile};
-use pintle_env::{Disk, RealClock, RealDisk};
+use pintle_env::{Disk, RealClock, RealDisk, Unpoisoned as _};
 use pintle_node::{BackupEvent, BackupTargetId, Node};
 use pintle_targets::TargetUrl;
 use sha2::{Digest as _, Sha256};
@@ -219,13 +219,13 @@ impl Target {
     }
 
     fn identity(&self) -> Identity {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.identity.lock().unpoisoned().clone()
     }
 
     /// Records the number of this member's history, and the index of a new base. Without the file,
     /// its next run chooses anew.
     fn set_history(&self, number: u64, base_index: Option<u64>) {
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = self.identity.lock().unpoisoned();
         identity.history = Some(number);
         identity.base_index = base_index.unwrap_or(identity.base_index);
         self.note(BackupEvent::History(number));
@@ -241,14 +241,14 @@ impl Target {
     }
 
     fn signal(&self, change: impl FnOnce(&mut Signals)) {
-        change(&mut self.signals.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.signals.lock().unpoisoned());
         self.signalled.notify_all();
     }
 
     /// Waits for this time, or until the member stops.
     fn pause(&self, time: Duration) -> Signals {
-        let signals = self.signals.lock().unwrap_or_else(PoisonError::into_inner);
+        let signals = self.signals.lock().unpoisoned();
         let waited = self.signalled.wait_timeout_while(signals, time, |it| !it.is_stopping);
-        *waited.unwrap_or_else(PoisonError::into_inner).0
+        *waited.unpoisoned().0
     }
 }

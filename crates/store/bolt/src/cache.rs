@@ -1,7 +1,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use pintle_env::Unpoisoned as _;
 
 use crate::page::{Page, PageKind};
 
@@ -75,7 +77,7 @@ impl PageCache {
 
     fn shard(&self, id: u64) -> Option<MutexGuard<'_, Shard>> {
         let shard = self.shards.get(id as usize % SHARDS)?;
-        Some(shard.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(shard.lock().unpoisoned())
     }
 }
 

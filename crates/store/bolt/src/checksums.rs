@@ -12,9 +12,9 @@ use std::fmt;
 use std::io;
 use std::ops::Bound;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use pintle_env::Disk;
+use pintle_env::{Disk, Unpoisoned as _};
 
 use crate::checksum_file::{self, ChecksumFile, Commit, Runs, UNKNOWN};
 use crate::cursor::{Cursor, Direction, LookupResult, PageOrNode, find};
@@ -326,7 +326,7 @@ pub(crate) fn repair(page: &mut [u8], expected: u32) -> bool {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unpoisoned()
 }
 
 #[cfg(test)]

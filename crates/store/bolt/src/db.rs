@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 
-use pintle_env::Disk;
+use pintle_env::{Disk, Unpoisoned as _};
 
 use crate::freelist::Freelist;
 use crate::meta::Meta;
@@ -180,9 +180,9 @@ impl Db {
 
     /// Begins a write transaction. Waits until the previous one is committed or dropped.
     pub fn write(&self) -> WriteTx {
-        let writer = self.shared.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = self.shared.writer.lock().unpoisoned();
         let taken = self.shared.writer_returned.wait_while(writer, |writer| writer.is_none());
-        let writer = taken.unwrap_or_else(PoisonError::into_inner).take();
+        let writer = taken.unpoisoned().take();
         let base = self.shared.current();
         let root = BucketTree::new(Child::Page(base.root), base.sequence);
         let shared = Arc::clone(&self.shared);
@@ -221,8 +221,7 @@ impl Shared {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // No code panics halfway through a change of this state, so a poisoned lock is safe to use.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unpoisoned()
     }
 
     /// Returns the meta of the newest commit.
@@ -247,7 +246,7 @@ impl Shared {
     }
 
     pub(crate) fn return_writer(&self, writer: Box<WriterState>) {
-        *self.writer.lock().unwrap_or_else(PoisonError::into_inner) = Some(writer);
+        *self.writer.lock().unpoisoned() = Some(writer);
         self.writer_returned.notify_one();
     }
 

@@ -22,10 +22,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use pintle_env::Disk;
+use pintle_env::{Disk, Unpoisoned as _};
 
 pub use bucket::Bucket;
 pub(crate) use bucket::KEY_BUCKET;
@@ -365,15 +365,15 @@ impl Backend {
     }
 
     fn buffers(&self) -> RwLockReadGuard<'_, WriteBuffers> {
-        self.shared.buffers.read().unwrap_or_else(PoisonError::into_inner)
+        self.shared.buffers.read().unpoisoned()
     }
 
     fn buffers_mut(&self) -> RwLockWriteGuard<'_, WriteBuffers> {
-        self.shared.buffers.write().unwrap_or_else(PoisonError::into_inner)
+        self.shared.buffers.write().unpoisoned()
     }
 
     fn lock_commits(&self) -> MutexGuard<'_, ()> {
-        self.shared.commit_lock.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.commit_lock.lock().unpoisoned()
     }
 }
 

@@ -3,6 +3,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 
 use crate::compact::CompactJob;
 use crate::hash::HashKv;
@@ -130,15 +131,13 @@ pub(crate) struct Shared {
     pub(crate) compactions: Mutex<VecDeque<i64>>,
 }
 
-const LOCK_NOT_POISONED: &str = "not poisoned: a panic while it is locked ends the process";
-
 impl Shared {
     pub(crate) fn index(&self) -> RwLockReadGuard<'_, Index> {
-        self.index.read().expect(LOCK_NOT_POISONED)
+        self.index.read().unpoisoned()
     }
 
     pub(crate) fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
-        self.index.write().expect(LOCK_NOT_POISONED)
+        self.index.write().unpoisoned()
     }
 
     /// Keeps a record that was just read from the backend in memory, unless the index is in use.
@@ -180,15 +179,15 @@ impl Shared {
     }
 
     fn pins(&self) -> MutexGuard<'_, BTreeMap<i64, usize>> {
-        self.pins.lock().expect(LOCK_NOT_POISONED)
+        self.pins.lock().unpoisoned()
     }
 
     pub(crate) fn hashes(&self) -> MutexGuard<'_, VecDeque<HashKv>> {
-        self.hashes.lock().expect(LOCK_NOT_POISONED)
+        self.hashes.lock().unpoisoned()
     }
 
     pub(crate) fn compactions(&self) -> MutexGuard<'_, VecDeque<i64>> {
-        self.compactions.lock().expect(LOCK_NOT_POISONED)
+        self.compactions.lock().unpoisoned()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Alarms. Each belongs to one member, or to none (id 0), but affects the whole cluster.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use pintle_env::Unpoisoned as _;
 use pintle_proto::etcdserverpb::{AlarmMember, AlarmType};
 
 /// A shared, read-only handle to the alarms. Clones read the same alarms; only `State::apply`
@@ -29,11 +30,11 @@ impl Alarms {
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, AlarmSet> {
-        self.set.read().unwrap_or_else(PoisonError::into_inner)
+        self.set.read().unpoisoned()
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, AlarmSet> {
-        self.set.write().unwrap_or_else(PoisonError::into_inner)
+        self.set.write().unpoisoned()
     }
 }
 

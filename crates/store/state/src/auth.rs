@@ -7,9 +7,10 @@ mod plaintext_password;
 mod store;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 
 use crate::Rejected;
 
@@ -74,12 +75,12 @@ impl Auth {
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, AuthStore> {
-        self.shared.store.read().unwrap_or_else(PoisonError::into_inner)
+        self.shared.store.read().unpoisoned()
     }
 
     /// Changes users and roles, and updates the copies of `enabled` and `revision`.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut AuthStore) -> T) -> T {
-        let mut store = self.shared.store.write().unwrap_or_else(PoisonError::into_inner);
+        let mut store = self.shared.store.write().unpoisoned();
         let changed = change(&mut store);
         self.shared.enabled.store(store.is_enabled(), Ordering::Release);
         self.shared.revision.store(store.revision(), Ordering::Release);

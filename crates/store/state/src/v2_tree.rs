@@ -1,5 +1,6 @@
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use pintle_env::Unpoisoned as _;
 use pintle_proto::etcdserverpb::Request;
 use pintle_v2store::{
     Applied, Reader, Snapshot, Stats, Store, UnixTime, WatchRequest, Watcher, WriteTarget,
@@ -51,11 +52,11 @@ impl V2Tree {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Store> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+        self.store.read().unpoisoned()
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Store> {
-        self.store.write().unwrap_or_else(PoisonError::into_inner)
+        self.store.write().unpoisoned()
     }
 }
 

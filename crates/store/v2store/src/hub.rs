@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::iter;
 use std::ops::{Bound, RangeInclusive};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
+
+use pintle_env::Unpoisoned as _;
 
 use crate::Event;
 use crate::history::History;
@@ -172,5 +174,5 @@ impl Registry {
 }
 
 fn lock(registry: &Mutex<Registry>) -> MutexGuard<'_, Registry> {
-    registry.lock().unwrap_or_else(PoisonError::into_inner)
+    registry.lock().unpoisoned()
 }

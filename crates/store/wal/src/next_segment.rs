@@ -6,9 +6,9 @@
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use pintle_env::{Access, Disk, File};
+use pintle_env::{Access, Disk, File, Unpoisoned as _};
 
 use crate::error::{Error, LOCK};
 
@@ -56,7 +56,7 @@ enum Slot {
 }
 
 fn lock(slot: &Mutex<Slot>) -> MutexGuard<'_, Slot> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
+    slot.lock().unpoisoned()
 }
 
 impl NextSegment {

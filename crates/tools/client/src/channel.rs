@@ -2,10 +2,11 @@ mod endpoint_handle;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use pintle_net::LocalDialer;
 use pintle_proto::Code;
 use tokio::runtime::{self, Handle};
@@ -119,7 +120,7 @@ impl Subchannel {
     }
 
     fn of_other_runtimes(&self) -> MutexGuard<'_, HashMap<runtime::Id, Arc<Self>>> {
-        self.of_other_runtimes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.of_other_runtimes.lock().unpoisoned()
     }
 
     fn of_runtime(&self, id: runtime::Id) -> Arc<Self> {
@@ -128,11 +129,11 @@ impl Subchannel {
     }
 
     fn state(&self) -> MutexGuard<'_, SubchannelState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unpoisoned()
     }
 
     fn earlier(&self) -> MutexGuard<'_, Vec<Arc<Connection>>> {
-        self.earlier.lock().unwrap_or_else(PoisonError::into_inner)
+        self.earlier.lock().unpoisoned()
     }
 
     /// Returns a connection on which a call need not wait. A current one without room is put aside.
@@ -423,7 +424,7 @@ enum PickResult {
 
 impl Inner {
     fn subchannels(&self) -> MutexGuard<'_, Vec<Arc<Subchannel>>> {
-        self.subchannels.lock().unwrap_or_else(PoisonError::into_inner)
+        self.subchannels.lock().unpoisoned()
     }
 
     fn current(&self) -> Arc<Subchannel> {

@@ -1,4 +1,6 @@
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use pintle_env::Unpoisoned as _;
 
 use crate::Error;
 
@@ -13,13 +15,13 @@ const MAX_PROBLEMS: usize = 100;
 impl ConnectionProblems {
     /// Returns the problems so far, each once.
     pub fn list(&self) -> Vec<Error> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().unpoisoned().clone()
     }
 
     /// Keeps an error if it is about a connection.
     pub(crate) fn note(&self, error: &Error) {
         if matches!(error, Error::Lost(_) | Error::Unreachable { .. }) {
-            let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.0.lock().unpoisoned();
             if known.len() < MAX_PROBLEMS && !known.contains(error) {
                 known.push(error.clone());
             }

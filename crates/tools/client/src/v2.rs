@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method};
+use pintle_env::Unpoisoned as _;
 use pintle_net::LocalDialer;
 use pintle_proto::json::encode_base64;
 
@@ -246,7 +247,7 @@ impl HttpClient {
     ) -> Result<connection::Response, SendError> {
         let limit = if request.waits { Duration::MAX } else { self.response_timeout };
         let response = connection.send(request, self.authorization.as_ref(), limit).await?;
-        let mut idle = self.idle.lock().expect("no thread panics with this lock");
+        let mut idle = self.idle.lock().unpoisoned();
         if idle.len() < MAX_IDLE_CONNECTIONS && !connection.is_closed() {
             idle.push((index, connection));
         }
@@ -254,7 +255,7 @@ impl HttpClient {
     }
 
     fn take_idle(&self, index: usize) -> Option<Connection> {
-        let mut idle = self.idle.lock().expect("no thread panics with this lock");
+        let mut idle = self.idle.lock().unpoisoned();
         idle.retain(|(_, connection)| !connection.is_closed());
         let at = idle.iter().position(|(other, _)| *other == index)?;
         Some(idle.swap_remove(at).1)

@@ -1,10 +1,11 @@
 //! The rights of the user, by which the pages leave out figures and buttons.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use pintle_client::Error as CallError;
+use pintle_env::Unpoisoned as _;
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::{HashKvRequest, RangeRequest};
 use serde_json::{Value, json};
@@ -52,7 +53,7 @@ pub(crate) async fn require_login(session: &Session<'_>) -> Result<(), Error> {
 /// Like [`is_root`], but the result may be [`CACHE_TIME`] old.
 pub(crate) async fn was_root(session: &Session<'_>) -> Result<bool, Error> {
     const MAX_ENTRIES: usize = 1000;
-    let cache = || session.cluster.root_cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let cache = || session.cluster.root_cache.0.lock().unpoisoned();
     let identity = (session.connector.token.clone(), session.certificate_name.clone());
     cache().retain(|_, (_, time)| time.elapsed() < CACHE_TIME);
     if let Some((known, _)) = cache().get(&identity) {

@@ -1,7 +1,7 @@
 //! The clients with which one call reaches the cluster as the browser's user.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,6 +9,7 @@ use http::Method;
 use pintle_client::{
     Channel, ChannelOptions, ClusterClient, Connector, HttpClient, HttpOptions, User,
 };
+use pintle_env::Unpoisoned as _;
 use pintle_net::LocalDialer;
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::{AuthenticateRequest, RangeRequest};
@@ -125,7 +126,7 @@ impl Cluster {
     }
 
     fn logins(&self) -> MutexGuard<'_, Logins> {
-        self.logins.lock().unwrap_or_else(PoisonError::into_inner)
+        self.logins.lock().unpoisoned()
     }
 
     fn has_own_user(&self) -> bool {

@@ -12,8 +12,9 @@ mod warnings;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::net::TcpListener;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use pintle_env::Unpoisoned as _;
 use tokio::io::AsyncBufRead;
 
 use crate::Streams;
@@ -26,14 +27,14 @@ struct Buffer(Arc<Mutex<Vec<u8>>>);
 
 impl Buffer {
     fn text(&self) -> String {
-        let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes = self.0.lock().unpoisoned();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }
 
 impl Write for Buffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+        self.0.lock().unpoisoned().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

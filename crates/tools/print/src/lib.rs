@@ -37,7 +37,7 @@ pub mod progress;
 #[cfg(test)]
 mod recorded;
 pub mod recovery;
-pub mod rehearsal;
+pub mod replay_check;
 pub mod snapshot;
 pub mod space;
 pub mod table;

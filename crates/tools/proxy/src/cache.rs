@@ -12,6 +12,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use pintle_proto::interval_tree::{IntervalTree, KeyInterval};
 use tokio::time::Instant;
 
@@ -101,7 +102,7 @@ impl Cache {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no thread panics while holding this lock")
+        self.inner.lock().unpoisoned()
     }
 
     pub(crate) fn start_read(&self) -> ReadStart {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use pintle_env::Random;
+use pintle_env::{Random, Unpoisoned as _};
 use pintle_goformat::{GoDuration, json_list, os_error_text};
 use pintle_net::{Connection, ConnectionLimit, Listener, SrvRecord, Stream, host_port};
 use tokio::io::{BufReader, copy, copy_buf};
@@ -199,7 +199,7 @@ impl TcpProxy {
             .into_iter()
             .filter_map(|(rank, remote)| (rank == best).then_some(remote))
             .partition(|remote| remote.endpoint.weight > 0);
-        let mut balancer = self.balancer.lock().expect("no thread panics with this lock");
+        let mut balancer = self.balancer.lock().unpoisoned();
         if weighted.is_empty() || (!unweighted.is_empty() && balancer.random.chance(1, 100)) {
             balancer.next = balancer.next.wrapping_add(1);
             return unweighted.get(balancer.next % unweighted.len()).map(|one| Arc::clone(one));

@@ -60,13 +60,13 @@ pub enum Error {
     Recover(#[from] RecoverError),
     /// The log of etcd cannot be replayed.
     #[error(transparent)]
-    Rehearsal(#[from] RehearsalError),
+    ReplayCheck(#[from] ReplayCheckError),
 }
 
 /// The reason why the log of etcd cannot be replayed on a snapshot.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum RehearsalError {
+pub enum ReplayCheckError {
     /// The db file of a stopped member has changed while it was read.
     #[error("etcd has started meanwhile: repeat the command with --wal-dir instead of --data-dir")]
     HasStarted,

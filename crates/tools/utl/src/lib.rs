@@ -16,7 +16,7 @@
 //! it open; a replaced file keeps its owner and mode.
 //!
 //! Files in reading order: `snapshot_status`, `hash_kv`, `defragment`, `migrate`, `v2_backup`,
-//! `salvage`, `recover/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`, `rehearsal/`,
+//! `salvage`, `recover/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`, `replay_check/`,
 //! `key_usage`, `error`; `program`, `commands/`. The crate `restore` opens db files and writes new
 //! members.
 
@@ -34,7 +34,7 @@ mod key_usage;
 mod migrate;
 mod program;
 mod recover;
-pub mod rehearsal;
+pub mod replay_check;
 mod salvage;
 mod snapshot_status;
 mod takeover;

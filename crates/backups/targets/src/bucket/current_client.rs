@@ -2,12 +2,13 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use object_store::ObjectStore;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
+use pintle_env::Unpoisoned as _;
 
 use super::clouds::{self, CREDENTIAL_FILES, CloudStore};
 use crate::Variables;
@@ -72,7 +73,7 @@ impl CurrentClient {
     fn of_bucket(&self) -> Arc<dyn CloudStore> {
         let variables = |name: &str| self.variables.get(name).cloned();
         let contents = read_files(&variables);
-        let (known, client) = &mut *self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let (known, client) = &mut *self.current.lock().unpoisoned();
         if contents != *known {
             match clouds::connect(&self.url, &variables) {
                 Ok(new) => (*known, *client) = (contents, new),
@@ -86,7 +87,7 @@ impl CurrentClient {
     }
 
     fn is_new_error(&self, error: &str) -> bool {
-        let mut last = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_error.lock().unpoisoned();
         std::mem::replace(&mut *last, error.to_owned()) != error
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, HOST};
@@ -13,6 +13,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpService,
 };
+use pintle_env::Unpoisoned as _;
 use pintle_net::{ClientTls, Dialer, Http1Connection, Proxies, TlsInfo, Url};
 use tokio::time::{Instant, timeout};
 
@@ -56,7 +57,7 @@ impl Connector {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock().unpoisoned()
     }
 
     /// Returns an unused connection to the server, or else a new one.

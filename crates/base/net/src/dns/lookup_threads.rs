@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use pintle_env::Unpoisoned as _;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 type Found = io::Result<Vec<SocketAddr>>;
@@ -58,7 +59,7 @@ impl LookupThreads {
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<String, Pending>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock().unpoisoned()
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use pintle_env::Unpoisoned as _;
 
 use super::credentials::{Credentials, InUse, OutdatedReason, Validity};
 use super::tls_info::{TlsError, TlsInfo};
@@ -30,7 +32,7 @@ impl Eq for CertificateFiles {}
 impl CertificateFiles {
     /// Loads the files of these settings, unless they are loaded already.
     pub(super) fn load(&self, info: &TlsInfo) -> Result<Arc<Credentials>, TlsError> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock().unpoisoned();
         if let Some(loaded) = all.iter().find(|loaded| loaded.are_for(info)) {
             return Ok(Arc::clone(loaded));
         }
@@ -42,7 +44,7 @@ impl CertificateFiles {
     }
 
     fn all(&self) -> Vec<Arc<Credentials>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().unpoisoned().clone()
     }
 
     /// Returns whether no file has been loaded.

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use pintle_env::Unpoisoned as _;
 use rustls::client::ResolvesClientCert;
 use rustls::pki_types::ServerName;
 use rustls::sign::CertifiedKey;
@@ -101,7 +102,7 @@ impl ClientTls {
         if let Some(pair) = &pair {
             pair.warn_before_expiry();
         }
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock().unpoisoned();
         let loaded_pair = pair.as_ref().map(Arc::as_ptr);
         let loaded_authorities = authorities.as_ref().map(Arc::as_ptr);
         if let Some(current) = &*current
@@ -147,7 +148,7 @@ impl ClientTls {
             && let Err(error) = verifier.verify_if_resumed(stream.get_ref().1, Some(&name))
         {
             // Forgets all sessions, since the server may have a new certificate by now.
-            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.current.lock().unpoisoned() = None;
             return Err(with_text(error));
         }
         // A member also receives messages of raft over the connections that it has opened.

@@ -28,8 +28,10 @@ use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
+
+use pintle_env::Unpoisoned as _;
 
 use super::certificate_info::CertificateInfo;
 use super::files::{Authorities, CertificateAndKey, validity};
@@ -169,7 +171,7 @@ impl Credentials {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unpoisoned()
     }
 
     /// Returns the revocation list that the file has now. Fails while it is unreadable or invalid.

@@ -1,8 +1,9 @@
 //! The limit of concurrent TLS handshakes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use pintle_env::Unpoisoned as _;
 use tokio::sync::oneshot;
 
 /// Handshakes in progress. When there are too many, a new one evicts the oldest: normal handshakes
@@ -50,7 +51,7 @@ impl HandshakeLimit {
     }
 
     fn lock(&self) -> MutexGuard<'_, PendingHandshakes> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock().unpoisoned()
     }
 }
 

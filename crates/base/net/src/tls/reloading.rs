@@ -5,9 +5,10 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
+use pintle_env::Unpoisoned as _;
 use pintle_goformat::json_list;
 
 use super::x509::{PemFile, ends_within_block};
@@ -78,7 +79,7 @@ impl<T> Reloading<T> {
     }
 
     fn state(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unpoisoned()
     }
 
     /// Returns the path of the first file.

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use pintle_goformat::json_list;
 use rustls::ServerConfig;
 use rustls::server::danger::ClientCertVerifier;
@@ -188,7 +189,7 @@ impl ServerTls {
     /// Returns an acceptor with the current contents of the files.
     fn acceptor(&self) -> Acceptor {
         let (pair, authorities) = current_files(&self.info, &self.credentials);
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock().unpoisoned();
         let is_unchanged = Arc::ptr_eq(&current.pair, &pair)
             && match (&current.authorities, &authorities) {
                 (Some(current), Some(now)) => Arc::ptr_eq(current, now),

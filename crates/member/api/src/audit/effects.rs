@@ -1,8 +1,9 @@
 //! The effects of a call: the operations that were executed, and the revision that they created.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::request_op::Request;
 use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
@@ -19,7 +20,7 @@ pub(crate) struct SharedEffects(Arc<Mutex<Effects>>);
 
 impl SharedEffects {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Effects> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unpoisoned()
     }
 }
 

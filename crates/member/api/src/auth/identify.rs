@@ -2,8 +2,10 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
+
+use pintle_env::Unpoisoned as _;
 
 use super::{Authorizer, TokenKind, token_text};
 use crate::client_id::ClientId;
@@ -29,7 +31,7 @@ impl JwtUsers {
     fn get(&self, token: &str, verify: impl FnOnce() -> Option<Arc<str>>) -> Option<Arc<str>> {
         let hash = self.hasher.hash_one(token);
         let slot = &self.slots[hash as usize % CACHE_SLOTS];
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = slot.lock().unpoisoned();
         slot.take_if(|(cached, _)| *cached != hash);
         slot.get_or_insert_with(|| (hash, verify())).1.clone()
     }

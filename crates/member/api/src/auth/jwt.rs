@@ -4,11 +4,12 @@
 mod keys;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use pintle_env::Unpoisoned as _;
 use pintle_node::AuthInfo;
 use serde_json::{Value, json};
 
@@ -108,7 +109,7 @@ impl Jwt {
 
     /// Like [`Jwt::decode`], but remembers the claims: a signature costs more than most calls.
     fn decode_once(&self, token: &str) -> Result<Arc<Value>, &'static str> {
-        let verified = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let verified = || self.verified.lock().unpoisoned();
         if let Some(claims) = verified().claims.get(token) {
             return Ok(Arc::clone(claims));
         }

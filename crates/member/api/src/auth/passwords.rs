@@ -14,12 +14,13 @@
 //! * the cache holds at most 4096 tags. The one that was not used for the longest time makes room.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bcrypt::Version;
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
+use pintle_env::Unpoisoned as _;
 use pintle_proto::json::base64_text;
 use sha2::Sha256;
 use tokio::sync::Semaphore;
@@ -167,7 +168,7 @@ struct VerifiedTags(Mutex<HashMap<Tag, Instant>>);
 
 impl VerifiedTags {
     fn lock(&self) -> MutexGuard<'_, HashMap<Tag, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unpoisoned()
     }
 
     /// Returns whether the password was verified, and keeps it for longer.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use pintle_env::{RealClock, SimDisk};
+use pintle_env::{RealClock, SimDisk, Unpoisoned as _};
 use pintle_proto::Message;
 use pintle_proto::authpb::{Permission, UserAddOptions};
 use pintle_proto::etcdserverpb as pb;
@@ -116,7 +116,7 @@ impl TestMember {
                 let replies = Box::new(sent.clone());
                 let outcome: BoxFuture<_> = handler(services, caller, Box::new(requests), replies);
                 outcome.await?;
-                let sent = sent.0.lock().expect("the lock is not poisoned");
+                let sent = sent.0.lock().unpoisoned();
                 Ok(sent.first().cloned().unwrap_or_default())
             }
         }
@@ -175,7 +175,7 @@ impl Replies for SentReplies {
     }
 
     fn send(&mut self, message: crate::StreamReply) -> Result<(), Status> {
-        self.0.lock().expect("the lock is not poisoned").push(message.into_message());
+        self.0.lock().unpoisoned().push(message.into_message());
         Ok(())
     }
 }
@@ -501,7 +501,7 @@ async fn a_watch_without_read_permission_is_cancelled_at_its_creation() {
         // The stream stays open until the client ends it, so only the first reply is awaited.
         let first = std::future::poll_fn(|cx| {
             let _ = call.as_mut().poll(cx);
-            let mut sent = sent.0.lock().expect("the lock is not poisoned");
+            let mut sent = sent.0.lock().unpoisoned();
             match sent.pop() {
                 Some(first) => std::task::Poll::Ready(first),
                 None => std::task::Poll::Pending,

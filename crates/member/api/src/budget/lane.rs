@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
+use pintle_env::Unpoisoned as _;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 
 use super::fair_queue::{FairQueue, Origin, Ticket};
@@ -121,6 +122,6 @@ impl Lane {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        self.state.lock().unpoisoned()
     }
 }

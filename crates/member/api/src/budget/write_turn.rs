@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use pintle_node::Node;
 use tokio::time::Instant;
 
@@ -51,7 +52,7 @@ impl Writes {
     }
 
     fn window(&self) -> MutexGuard<'_, WriteWindow> {
-        self.window.lock().expect("no holder of this lock panics")
+        self.window.lock().unpoisoned()
     }
 }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame};
+use pintle_env::Unpoisoned as _;
 use pintle_proto::json::Schema;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -197,7 +198,7 @@ struct SentMessages {
 }
 
 fn lock(sent: &Mutex<SentMessages>) -> MutexGuard<'_, SentMessages> {
-    sent.lock().expect("no holder of this lock panics")
+    sent.lock().unpoisoned()
 }
 
 struct StreamReplies {

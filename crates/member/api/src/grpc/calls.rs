@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
+use pintle_env::Unpoisoned as _;
 use pintle_http2::StreamKey;
 
 /// The slots whose wakers were called, from any thread, since the connection's task took them.
@@ -24,7 +25,7 @@ struct Inner {
 impl WokenSlots {
     /// Sets the waker of the connection's task.
     pub(super) fn register(&self, task: &Waker) {
-        let mut inner = self.inner.lock().expect("no holder of this lock panics");
+        let mut inner = self.inner.lock().unpoisoned();
         if !inner.task.as_ref().is_some_and(|known| known.will_wake(task)) {
             inner.task = Some(task.clone());
         }
@@ -32,13 +33,13 @@ impl WokenSlots {
 
     /// Moves the slots to the end of `into`.
     pub(super) fn take(&self, into: &mut impl Extend<usize>) {
-        let mut inner = self.inner.lock().expect("no holder of this lock panics");
+        let mut inner = self.inner.lock().unpoisoned();
         into.extend(inner.slots.drain(..));
     }
 
     fn add(&self, slot: usize) {
         let task = {
-            let mut inner = self.inner.lock().expect("no holder of this lock panics");
+            let mut inner = self.inner.lock().unpoisoned();
             inner.slots.push(slot);
             // The first slot has woken the task for all that follow.
             if inner.slots.len() == 1 { inner.task.clone() } else { None }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 
 use crate::metrics::RpcMetrics;
 use crate::rpc::{Replies, Requests};
@@ -31,7 +32,7 @@ struct Content {
 
 impl StreamBuffer {
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().expect("no holder of this lock panics")
+        self.content.lock().unpoisoned()
     }
 
     /// Adds a request.

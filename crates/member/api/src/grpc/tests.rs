@@ -17,7 +17,7 @@ use flate2::write::GzEncoder;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request};
-use pintle_env::{RealClock, SimDisk};
+use pintle_env::{RealClock, SimDisk, Unpoisoned as _};
 use pintle_node::{CompactionOptions, RaftOptions, StorageOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::Notify;
@@ -116,7 +116,7 @@ fn node() -> pintle_node::Node {
             let started = pintle_node::Running::start(environment, options());
             Mutex::new(started.expect("a member starts on an empty disk"))
         });
-    RUNNING.lock().expect("no holder of this lock panics").node().clone()
+    RUNNING.lock().unpoisoned().node().clone()
 }
 
 pub(crate) fn options() -> pintle_node::Options {
@@ -494,7 +494,7 @@ impl tracing::Subscriber for LogLines {
         event.record(&mut |field: &tracing::field::Field, value: &dyn std::fmt::Debug| {
             line.push_str(&format!("{field}={value:?} "));
         });
-        self.0.lock().expect("no holder of this lock panics").push(line);
+        self.0.lock().unpoisoned().push(line);
     }
 
     fn enter(&self, _: &tracing::span::Id) {}
@@ -505,7 +505,7 @@ impl tracing::Subscriber for LogLines {
 impl LogLines {
     /// Returns the lines about slow requests since the last call.
     fn take_slow_requests(&self) -> Vec<String> {
-        let lines = std::mem::take(&mut *self.0.lock().expect("no holder of this lock panics"));
+        let lines = std::mem::take(&mut *self.0.lock().unpoisoned());
         lines.into_iter().filter(|line| line.contains("a request took long")).collect()
     }
 }

@@ -1,7 +1,8 @@
 //! Metrics of the process: CPU, memory, file descriptors, network traffic and the log.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use pintle_env::Unpoisoned as _;
 use prometheus::{Counter, Gauge, Registry};
 
 use crate::metrics::register_metric;
@@ -31,8 +32,7 @@ struct Total {
 
 impl Total {
     fn set(&self, value: f64) {
-        let mut seen: MutexGuard<'_, f64> =
-            self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen: MutexGuard<'_, f64> = self.seen.lock().unpoisoned();
         if value > *seen {
             self.counter.inc_by(value - *seen);
             *seen = value;

@@ -1,11 +1,12 @@
 //! The response to a watch.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
+use pintle_env::Unpoisoned as _;
 use pintle_v2store::{Event, Watcher, event_line};
 
 use super::V2Api;
@@ -83,7 +84,7 @@ pub(super) struct EventLines {
 
 impl EventLines {
     fn line(&self, event: &Arc<Event>) -> Bytes {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock().unpoisoned();
         if last.0.as_ptr() != Arc::as_ptr(event) {
             *last = (Arc::downgrade(event), event_line(event).into());
         }

@@ -12,10 +12,11 @@
 //! "Not found" needs a round that began after the request: a successor may have granted the lease.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use pintle_state::{Lease, LeaseExpiry, LeaseExpiryOptions, LeaseId, Renewal};
 use tokio::sync::Notify;
 
@@ -43,7 +44,7 @@ impl SharedLessor {
     /// Locks the lessor, which must be for a short time only.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Lessor> {
         // After a panic in a step the member has failed, and answers no renewal.
-        self.lessor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lessor.lock().unpoisoned()
     }
 }
 

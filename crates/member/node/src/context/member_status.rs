@@ -1,9 +1,10 @@
 //! The status of this member, which can be read without a lock.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use pintle_raft::StateRole;
 use tokio::sync::{Notify, watch};
 
@@ -203,11 +204,11 @@ impl MemberStatus {
     }
 
     pub(crate) fn role(&self) -> StateRole {
-        self.role.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(StateRole::Follower)
+        self.role.lock().unpoisoned().unwrap_or(StateRole::Follower)
     }
 
     pub(crate) fn set_role(&self, role: StateRole) {
-        *self.role.lock().unwrap_or_else(PoisonError::into_inner) = Some(role);
+        *self.role.lock().unpoisoned() = Some(role);
     }
 
     pub(crate) fn disk_state(&self) -> DiskState {

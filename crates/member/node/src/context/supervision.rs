@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use pintle_env::Unpoisoned as _;
 use pintle_proto::etcdserverpb::AlarmType;
 use pintle_state::Views;
 
@@ -14,7 +15,7 @@ use crate::supervisor::{Action, DiskState, Observations, Supervisor};
 
 impl Context {
     pub(crate) fn supervisor(&self) -> MutexGuard<'_, Supervisor> {
-        self.supervisor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.supervisor.lock().unpoisoned()
     }
 
     /// Runs a step of the supervisor.

@@ -3,10 +3,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use pintle_env::nanos;
+use pintle_env::{Unpoisoned as _, nanos};
 use pintle_state::Auth;
 
 /// Largest number of tokens. Beyond it, the sixteenth of them that expires first is removed.
@@ -35,7 +35,7 @@ impl SimpleTokens {
 
     pub(crate) fn assign(&self, now: Duration, username: &str, token: String) {
         let Some(ttl) = self.ttl else { return };
-        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.write().unpoisoned();
         if entries.len() >= self.limit {
             // The search blocks the raft loop, so it makes room for many tokens at once.
             let expiry = |entry: &TokenEntry| entry.expires_at.load(Ordering::Relaxed);
@@ -52,7 +52,7 @@ impl SimpleTokens {
     /// expired.
     pub(crate) fn renew(&self, now: Duration, token: &str) -> Option<Arc<str>> {
         let ttl = self.ttl?;
-        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read().unpoisoned();
         let found = entries.get(token)?;
         if found.expires_at.load(Ordering::Relaxed) < nanos(now) {
             return None;
@@ -79,7 +79,7 @@ impl SimpleTokens {
 
     pub(crate) fn remove_expired(&self, now: Duration) {
         let now = nanos(now);
-        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.entries.read().unpoisoned();
         let any = entries.values().any(|entry| entry.expires_at.load(Ordering::Relaxed) < now);
         drop(entries);
         if any {
@@ -88,7 +88,7 @@ impl SimpleTokens {
     }
 
     fn retain(&self, keep: impl Fn(&TokenEntry) -> bool) {
-        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.write().unpoisoned();
         entries.retain(|_, entry| keep(entry));
     }
 }
@@ -119,7 +119,7 @@ mod tests {
         tokens.assign(Duration::ZERO, "u", "a.1".to_owned());
         tokens.assign(SECOND, "u", "b.2".to_owned());
         tokens.remove_expired(SECOND * 2);
-        assert_eq!(tokens.entries.read().expect("not poisoned").len(), 1);
+        assert_eq!(tokens.entries.read().unpoisoned().len(), 1);
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         let mut tokens = SimpleTokens::new(Some(SECOND));
         tokens.limit = 160;
         (0..=160).for_each(|index| tokens.assign(SECOND, "u", format!("a.{index}")));
-        assert_eq!(tokens.entries.read().expect("not poisoned").len(), 151);
+        assert_eq!(tokens.entries.read().unpoisoned().len(), 151);
     }
 
     #[test]

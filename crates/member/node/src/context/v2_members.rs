@@ -2,8 +2,9 @@
 //! request of a client, so writes are refused while there is such a member.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use pintle_env::Unpoisoned as _;
 use pintle_state::Version;
 
 use crate::{Error, PeerVersion};
@@ -102,7 +103,7 @@ impl V2Members {
     }
 
     pub(crate) fn answers(&self) -> MutexGuard<'_, Answers> {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.answers.lock().unpoisoned()
     }
 
     /// Returns an error if a v2 request would stop another member.

@@ -9,10 +9,11 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use pintle_env::Unpoisoned as _;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
@@ -48,7 +49,7 @@ struct LeftRuntime {
 
 impl InlineStep {
     fn lock(&self) -> MutexGuard<'_, Option<LeftRuntime>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unpoisoned()
     }
 }
 

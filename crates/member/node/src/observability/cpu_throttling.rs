@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use pintle_env::CpuQuota;
+use pintle_env::{CpuQuota, Unpoisoned as _};
 use prometheus::Counter;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ impl CpuThrottling {
     }
 
     fn samples(&self) -> MutexGuard<'_, [Duration; 2]> {
-        self.samples.lock().expect("no holder of this lock panics")
+        self.samples.lock().unpoisoned()
     }
 }
 

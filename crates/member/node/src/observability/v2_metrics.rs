@@ -1,7 +1,8 @@
 //! The metrics of the v2 API, with the names of etcd. They exist only with `--enable-v2`.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use pintle_env::Unpoisoned as _;
 use pintle_v2store::Stats;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
@@ -58,7 +59,7 @@ impl V2Metrics {
 
     /// Updates all metrics.
     pub(crate) fn refresh(&self, stats: &Stats) {
-        let _refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _refreshing = self.refreshing.lock().unpoisoned();
         let set_action =
             |all: &IntCounterVec, failed: &IntCounterVec, action, successes, failures| {
                 set(&all.with_label_values(&[action]), successes + failures);

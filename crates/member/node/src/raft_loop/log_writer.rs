@@ -10,6 +10,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use pintle_proto::{raftpb, walpb};
 use pintle_wal::{EntryRef, NextSegmentJob, Wal};
 
@@ -129,5 +130,5 @@ impl StoredEntry {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no records of the log were lost in a panic")
+    mutex.lock().unpoisoned()
 }

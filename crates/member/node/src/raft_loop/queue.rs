@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use pintle_proto::etcdserverpb::InternalRaftRequest;
 use pintle_raft::{ConfChange, Message, NodeId};
 use pintle_state::Version;
@@ -162,7 +163,7 @@ impl Queue {
     }
 
     fn input(&self) -> MutexGuard<'_, Input> {
-        self.input.lock().expect("no holder of this lock panics")
+        self.input.lock().unpoisoned()
     }
 
     fn update_len(&self, input: MutexGuard<'_, Input>) {

@@ -12,7 +12,7 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use pintle_env::Clock;
+use pintle_env::{Clock, Unpoisoned as _};
 use pintle_mvcc::Backend;
 use tokio::sync::{oneshot, watch};
 
@@ -141,7 +141,7 @@ impl Committer {
     }
 
     fn pending(&self) -> MutexGuard<'_, PendingWork> {
-        self.shared.pending.lock().expect("no holder of this lock panics")
+        self.shared.pending.lock().unpoisoned()
     }
 
     /// Waits until there is a new request, or for the timeout.

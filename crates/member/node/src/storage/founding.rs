@@ -10,10 +10,10 @@
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use pintle_datadir::{MemberDir, OwnFile};
-use pintle_env::Disk;
+use pintle_env::{Disk, Unpoisoned as _};
 use pintle_proto::membershippb::ClusterMemberAttrSetRequest;
 use pintle_state::Member;
 
@@ -77,7 +77,7 @@ impl FoundingRecord {
     }
 
     pub(crate) fn get(&self) -> Option<Founding> {
-        self.founding.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.founding.lock().unpoisoned().clone()
     }
 
     /// Records a founding, unless one of the members has already published its client URLs. If this
@@ -89,7 +89,7 @@ impl FoundingRecord {
     ) -> Result<(), Fatal> {
         let Some(founding) = founding.filter(|_| !has_served(members)) else { return Ok(()) };
         let (path, text) = (&self.path, format!("{FIRST_LINE}{}\n", founding.encode()));
-        *self.founding.lock().unwrap_or_else(PoisonError::into_inner) = Some(founding);
+        *self.founding.lock().unpoisoned() = Some(founding);
         match marker_file::write(&*self.disk, path, &text) {
             // A directory that cannot be used must not keep a member from serving.
             Err(error) if UNUSABLE_DIRECTORY.contains(&error.kind()) => {

@@ -4,10 +4,10 @@
 //! The first line is `pintle removals 1`, with the version of the format. Each further one has an
 //! id in hexadecimal. The file is not synced: without an id, that member only keeps its old files.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use pintle_datadir::{MemberDir, OwnFile};
-use pintle_env::{Access, Disk};
+use pintle_env::{Access, Disk, Unpoisoned as _};
 
 use super::marker_file;
 
@@ -31,7 +31,7 @@ impl Removals {
     }
 
     pub(crate) fn ids(&self) -> Vec<u64> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.ids.lock().unpoisoned().clone()
     }
 
     /// Records that the entry with this index has removed an id.
@@ -41,7 +41,7 @@ impl Removals {
         }
         let ids: Vec<_> = std::iter::once(id).chain(self.ids()).take(MAX_IDS).collect();
         let lines: String = ids.iter().map(|id| format!("{id:016x}\n")).collect();
-        *self.ids.lock().unwrap_or_else(PoisonError::into_inner) = ids;
+        *self.ids.lock().unpoisoned() = ids;
         let path = member_dir.own_file(OwnFile::Removals);
         let written = disk.create_dir_all(&member_dir.own_dir()).and_then(|()| {
             disk.open(&path, Access::Create)?

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex};
 
 use pintle_datadir::MemberDir;
-use pintle_env::Disk;
+use pintle_env::{Disk, Unpoisoned as _};
 use pintle_mvcc::{Backend, PartialIndex, Task, WatchOptions};
 use pintle_state::{QuotaBytes, State};
 
@@ -126,7 +126,7 @@ fn run_tasks(tasks: Vec<Task<'_>>) {
     // Two more keep the CPUs busy while others wait for the disk.
     let threads = (*POOL_THREADS + 2).min(tasks.len());
     let tasks = Mutex::new(tasks.into_iter());
-    let next = || tasks.lock().expect("no panic while it is locked").next();
+    let next = || tasks.lock().unpoisoned().next();
     let work = || {
         while let Some(task) = next() {
             task()

@@ -71,7 +71,7 @@ impl Healer {
                 (last_seen, next_check, pause) = (seen, Instant::now(), LONG_PAUSE / 2);
             }
             if Instant::now() >= next_check {
-                ready = self.rehearse(config, dialer, node).await;
+                ready = self.check_rejoin(config, dialer, node).await;
                 pause = match ready {
                     Ok(()) => CHECK_INTERVAL,
                     Err(_) => (pause * 2).min(MAX_RETRY_PAUSE),
@@ -90,7 +90,7 @@ impl Healer {
         }
     }
 
-    async fn rehearse(
+    async fn check_rejoin(
         &mut self,
         config: &MemberConfig,
         dialer: &Dialer,

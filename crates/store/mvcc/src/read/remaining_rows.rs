@@ -5,9 +5,10 @@
 //! etcd has them from the start.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 
 use super::range_scan::{MeasuredRows, RangeScan};
 use super::read_ahead::{MIN_ROW_BYTES, ReadAhead};
@@ -87,7 +88,7 @@ impl OpenRanges {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unpoisoned()
 }
 
 impl RemainingRows {

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
+use pintle_env::Unpoisoned as _;
+
 use super::History;
 use super::event_ring::EventRing;
 use super::history_reader::HistoryReader;
@@ -162,8 +164,8 @@ impl StoreHandle {
 
 impl Shared {
     pub(super) fn registry(&self) -> MutexGuard<'_, Registry> {
-        let _turn = self.registry_turn.lock().expect("not poisoned: no panic while it is locked");
-        self.registry.lock().expect("not poisoned: no panic while the registry is locked")
+        let _turn = self.registry_turn.lock().unpoisoned();
+        self.registry.lock().unpoisoned()
     }
 
     pub(super) fn limits(&self) -> InboxLimits {
@@ -209,7 +211,7 @@ impl Shared {
     }
 
     fn reader_signals(&self) -> MutexGuard<'_, ReaderSignals> {
-        self.reader_signals.lock().expect("not poisoned: no panic while it is locked")
+        self.reader_signals.lock().unpoisoned()
     }
 
     /// Tells the history reader that a stream has emptied its inbox, for which these watchers
@@ -342,11 +344,7 @@ impl Hub {
     /// Reads history for unsynced watchers, a limited amount per call. A background thread must
     /// call it repeatedly. Returns `Pending` while all watchers are synced.
     pub fn poll_catch_up(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut history_reader = self
-            .shared
-            .history_reader
-            .lock()
-            .expect("not poisoned: a panic of the history reader ends it");
+        let mut history_reader = self.shared.history_reader.lock().unpoisoned();
         loop {
             if history_reader.step(&self.shared) {
                 return Poll::Ready(());

@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
+use pintle_env::Unpoisoned as _;
+
 use super::HistoryError;
 use super::batch::{EventList, Selection};
 use super::registry::WatcherHandle;
@@ -74,7 +76,7 @@ pub(super) enum PushResult {
 
 impl Inbox {
     pub(super) fn lock(&self) -> MutexGuard<'_, InboxState> {
-        self.inbox.lock().expect("not poisoned: no panic while the inbox is locked")
+        self.inbox.lock().unpoisoned()
     }
 }
 

@@ -1,6 +1,7 @@
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 
 use super::{Lease, LeaseTable};
 use crate::LeaseId;
@@ -48,10 +49,10 @@ impl Leases {
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, LeaseTable> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read().unpoisoned()
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, LeaseTable> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
+        self.table.write().unpoisoned()
     }
 }

@@ -1,4 +1,6 @@
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use pintle_env::Unpoisoned as _;
 
 use super::{Downgrade, Member, Membership};
 use crate::{MemberId, Version};
@@ -51,10 +53,10 @@ impl Members {
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Membership> {
-        self.membership.read().unwrap_or_else(PoisonError::into_inner)
+        self.membership.read().unpoisoned()
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Membership> {
-        self.membership.write().unwrap_or_else(PoisonError::into_inner)
+        self.membership.write().unpoisoned()
     }
 }

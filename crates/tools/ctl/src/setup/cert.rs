@@ -84,7 +84,7 @@ fn show_dates(context: &mut Context) -> Result<(), Error> {
         );
     }
     Report { text: lines, json: json!({ "certificates": all }) }.print(context)?;
-    if folder.register.rotation.is_some() || folder.path.join(rotate::NEXT).exists() {
+    if folder.rotation().is_some() {
         let command = format!("pintle cert rotate {}", folder.word());
         context.write_error_line(format_args!("Warning: a rotation is not finished: {command}"))?;
     }

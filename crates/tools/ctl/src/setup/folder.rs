@@ -32,6 +32,8 @@ pub(super) const PEER_CA: &str = "peer-ca.crt";
 pub(super) const BACKUP_KEY: &str = "authority/backup.key";
 pub(super) const CONFIG: &str = "etcd.conf.yml";
 pub(super) const REVOCATION_LIST: &str = "pki/revoked.crl";
+/// The place of new authorities until the hosts trust them. All other commands work meanwhile.
+pub(super) const NEXT: &str = "authority/next";
 /// A random line for each renewal, move and revocation, and for each step of a rotation. A host
 /// takes no files from a copy of the folder that lacks one of its lines.
 pub(super) const CHANGES: &str = "pki/changes";
@@ -198,6 +200,11 @@ impl Folder {
             issued.map(|file| file.trusted()).filter(|it| it.exists()).collect();
         files.dedup();
         Ok(files)
+    }
+
+    /// Returns the step of the rotation that is in progress.
+    pub(super) fn rotation(&self) -> Option<Rotation> {
+        self.register.rotation.or_else(|| self.path.join(NEXT).exists().then_some(Rotation::Trust))
     }
 
     /// Returns the authorities for a new host or client. A rotation needs the old ones too.

@@ -53,10 +53,13 @@ pub(super) struct Issued {
     is_revoked: bool,
 }
 
-/// The last step of a rotation for which the folder has the files. The first step needs no record.
+/// The last step of a rotation for which the folder has the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Rotation {
+    /// The register never has this step: the directory of the new authorities is its record.
+    #[serde(skip)]
+    Trust,
     ClientKeys,
     HostKeys,
     Withdrawal,

@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use pintle_client::{Channel, ChannelOptions, ClusterClient, Error as CallError, Options};
+use pintle_env::Unpoisoned as _;
 use pintle_proto::Code;
 use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveResponse,
@@ -128,7 +129,7 @@ impl Leases {
 
 impl Shared {
     fn followed(&self) -> MutexGuard<'_, BTreeMap<i64, Lease>> {
-        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.followed.lock().unpoisoned()
     }
 
     fn select(&self, condition: impl Fn(&Lease) -> bool) -> Vec<i64> {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use pintle_client::{Channel, Error, Metadata};
+use pintle_env::Unpoisoned as _;
 use pintle_proto::etcdserverpb::watch_request::RequestUnion;
 use pintle_proto::etcdserverpb::{WatchRequest, WatchResponse};
 use pintle_proto::{Code, Message as _, rpc};
@@ -57,7 +58,7 @@ impl MemberStreams {
     /// Returns the stream for a client. It is opened when it has a watcher.
     pub(super) fn of(self: &Arc<Self>, metadata: &Metadata) -> Arc<MemberStream> {
         let login = Metadata { require_leader: false, ..metadata.clone() };
-        let mut by_login = self.by_login.lock().expect("no thread panics with this lock");
+        let mut by_login = self.by_login.lock().unpoisoned();
         if let Some(stream) = by_login.get(&login).and_then(Weak::upgrade) {
             return stream;
         }
@@ -82,7 +83,7 @@ impl Drop for MemberStream {
     fn drop(&mut self) {
         self.task.abort();
         let Shared { all, login, .. } = &*self.shared;
-        let mut by_login = all.by_login.lock().expect("no thread panics with this lock");
+        let mut by_login = all.by_login.lock().unpoisoned();
         // Another client may have opened the next stream already.
         if by_login.get(login).is_some_and(|stream| stream.strong_count() == 0) {
             by_login.remove(login);
@@ -92,7 +93,7 @@ impl Drop for MemberStream {
 
 impl Shared {
     fn watches(&self) -> MutexGuard<'_, SharedWatches> {
-        self.watches.lock().expect("no thread panics with this lock")
+        self.watches.lock().unpoisoned()
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut SharedWatches) -> T) -> T {

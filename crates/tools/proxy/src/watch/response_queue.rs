@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use pintle_env::Unpoisoned as _;
 use tokio::sync::Notify;
 
 use super::broadcast::{WatchedRange, Watcher};
@@ -30,7 +31,7 @@ struct QueuedResponses {
 
 impl ResponseQueue {
     fn content(&self) -> MutexGuard<'_, QueuedResponses> {
-        self.content.lock().expect("no thread panics while holding this lock")
+        self.content.lock().unpoisoned()
     }
 
     /// Returns whether the queue accepts another response. An empty queue always does.

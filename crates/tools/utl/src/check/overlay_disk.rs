@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use pintle_env::{Access, Disk, File, RealDisk};
+use pintle_env::{Access, Disk, File, RealDisk, Unpoisoned as _};
 
 use super::permissions::{Permissions, READ, SEARCH, WRITE};
 
@@ -20,7 +20,7 @@ pub(super) struct OverlayDisk {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().unpoisoned()
 }
 
 impl OverlayDisk {

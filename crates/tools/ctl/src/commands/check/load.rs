@@ -1,10 +1,11 @@
 //! Many requests at once: when they are due, and how long they take.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use pintle_client::Error as CallError;
+use pintle_env::Unpoisoned as _;
 use pintle_print::progress::{Progress, Unit};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -143,7 +144,7 @@ impl Load {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unpoisoned()
     }
 
     /// Returns the time of the next request; `None` at the end.

@@ -2,8 +2,9 @@
 //! them.
 
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use pintle_env::Unpoisoned as _;
 use pintle_print::json::Object;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -56,7 +57,7 @@ struct LogLines {
 
 impl LogLines {
     fn lines(&self) -> MutexGuard<'_, Vec<String>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lines.lock().unpoisoned()
     }
 }
 

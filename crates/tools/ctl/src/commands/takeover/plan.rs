@@ -94,7 +94,7 @@ struct Plan {
     /// The version that the process holds; empty if there is none.
     holds: String,
     rank: u8,
-    /// Whether no member runs pintle yet, so that a snapshot and a rehearsal come first.
+    /// Whether no member runs pintle yet, so that a snapshot and a replay check come first.
     is_first_swap: bool,
     steps: Steps,
     #[serde(skip)]

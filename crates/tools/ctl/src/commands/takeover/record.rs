@@ -37,7 +37,7 @@ impl Record {
             format: FORMAT,
             name: options.setting("name").to_owned(),
             program: process.program.clone(),
-            wal_dir: pintle_utl::rehearsal::wal_dir(&data_dir, wal_dir.as_deref()),
+            wal_dir: pintle_utl::replay_check::wal_dir(&data_dir, wal_dir.as_deref()),
             data_dir,
             endpoints: urls.map(str::to_owned).collect(),
         })

@@ -7,7 +7,7 @@ use pintle_client::{ClusterClient, Error as CallError};
 use pintle_proto::etcdserverpb::{HashKvRequest, RangeRequest, StatusRequest, StatusResponse};
 use pintle_proto::mvccpb::KeyValue;
 use pintle_proto::{Code, Rpc};
-use pintle_utl::rehearsal::{self, Etcd, EtcdFacts, HashKv, RehearsalError};
+use pintle_utl::replay_check::{self, Etcd, EtcdFacts, HashKv, ReplayCheckError};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
@@ -42,10 +42,10 @@ pub(super) async fn run(context: &mut Context) -> Result<(), Error> {
     let (sender, mut steps) = tokio::sync::mpsc::channel(1);
     let work = tokio::task::spawn_blocking(move || {
         let announce = |step: String| drop(sender.blocking_send(step));
-        let wal_dir = rehearsal::wal_dir(&data_dir, wal_dir.as_deref());
+        let wal_dir = replay_check::wal_dir(&data_dir, wal_dir.as_deref());
         match running {
-            Some(etcd) => rehearsal::run(&snapshot, &wal_dir, &etcd, &announce),
-            None => rehearsal::run_on_stopped(&snapshot, &wal_dir, &data_dir, &announce),
+            Some(etcd) => replay_check::run(&snapshot, &wal_dir, &etcd, &announce),
+            None => replay_check::run_on_stopped(&snapshot, &wal_dir, &data_dir, &announce),
         }
     });
     while let Some(step) = steps.recv().await {
@@ -127,7 +127,7 @@ impl RunningEtcd {
             Ok(reply) => Ok(Some(reply)),
             Err(CallError::Status { code: Code::OutOfRange, .. }) => Ok(None),
             Err(error) => {
-                Err(RehearsalError::NoAnswer(format!("{}: {error}", self.facts.name)).into())
+                Err(ReplayCheckError::NoAnswer(format!("{}: {error}", self.facts.name)).into())
             }
         }
     }

@@ -19,7 +19,7 @@ use crate::commands::Command;
 use crate::setup::authority::{Authority, add_to_bundle, addresses, read_certificate};
 use crate::setup::files::{create_whole, read, write};
 use crate::setup::folder::{
-    CLIENT_CA, CONFIG, Folder, PEER_CA, REVOCATION_LIST, create_authorities,
+    CLIENT_CA, CONFIG, Folder, NEXT, PEER_CA, REVOCATION_LIST, create_authorities,
 };
 use crate::setup::register::{Holder, Kind, Rotation};
 use crate::setup::steps::{self, AUTHORITY_FILES, KEY_FILES};
@@ -46,8 +46,6 @@ pub(super) const COMMAND: Command = Command {
     ..Command::EMPTY
 };
 
-/// The place of the new authorities until the hosts trust them. All other commands work meanwhile.
-pub(super) const NEXT: &str = "authority/next";
 /// A revoked certificate, which shows whether a member obeys the list.
 const PROBE: &str = "revoked/.probe";
 /// The lines that the config file of an older folder lacks.
@@ -58,36 +56,35 @@ const LIST_SETTINGS: [&str; 2] = [
 
 async fn run(context: &mut Context) -> Result<(), Error> {
     let (mut folder, _) = open(context, "rotate DIR")?;
-    let (step, next) = (folder.register.rotation, folder.path.join(NEXT));
-    if step.is_none() && !next.exists() {
-        return begin(context, &folder);
-    }
+    let Some(step) = folder.rotation() else { return begin(context, &folder) };
+    let next = folder.path.join(NEXT);
     let ports = examine_ports(&folder).await?;
-    let is_unused = step.is_none() && !ports.iter().any(Port::trusts_new_authority);
+    let is_unused = step == Rotation::Trust && !ports.iter().any(Port::trusts_new_authority);
     if is_unused && Authority::open(&next.join(CLIENT_CA))?.is_older_than_a_day() {
         // The rotation may have begun by mistake, and the folder may have leaked since.
         std::fs::remove_dir_all(&next).map_err(at(&next))?;
         return begin(context, &folder);
     }
-    if let Some((unfinished, problems)) = find_unfinished(context, &folder, &ports).await? {
+    if let Some((unfinished, problems)) = find_unfinished(context, &folder, step, &ports).await? {
         print_step(context, &folder, unfinished)?;
         return Err(Error::failed(format!("this step is not done:\n  {}", problems.join("\n  "))));
     }
-    folder.register.rotation = match step {
-        None => Some(replace_client_keys(context, &mut folder)?),
-        Some(Rotation::ClientKeys) => Some(replace_host_keys(&mut folder).await?),
-        Some(Rotation::HostKeys) => Some(withdraw_authorities(&mut folder).await?),
-        Some(Rotation::Withdrawal) => return finish(context, &mut folder),
+    let next_step = match step {
+        Rotation::Trust => replace_client_keys(context, &mut folder)?,
+        Rotation::ClientKeys => replace_host_keys(&mut folder).await?,
+        Rotation::HostKeys => withdraw_authorities(&mut folder).await?,
+        Rotation::Withdrawal => return finish(context, &mut folder),
     };
+    folder.register.rotation = Some(next_step);
     folder.note_change()?;
     folder.save()?;
     if next.exists() {
         std::fs::remove_dir_all(&next).map_err(at(&next))?;
     }
-    if step.is_none() {
+    if step == Rotation::Trust {
         check_members(context, &folder).await?;
     }
-    print_step(context, &folder, folder.register.rotation)
+    print_step(context, &folder, next_step)
 }
 
 /// Fails if a member would refuse the names in the new certificates.
@@ -113,13 +110,13 @@ fn begin(context: &mut Context, folder: &Folder) -> Result<(), Error> {
     // An earlier copy would send the hosts files without these authorities.
     folder.note_change()?;
     context.write_line("This begins a new rotation. The old keys are accepted until step 4.")?;
-    print_step(context, folder, None)
+    print_step(context, folder, Rotation::Trust)
 }
 
 fn new_authority_path(folder: &Folder, name: &str) -> PathBuf {
-    match folder.register.rotation {
-        None => folder.path.join(NEXT).join(name),
-        Some(_) => folder.authority_path(name),
+    match folder.rotation() {
+        Some(Rotation::Trust) => folder.path.join(NEXT).join(name),
+        _ => folder.authority_path(name),
     }
 }
 
@@ -174,9 +171,9 @@ async fn examine_ports(folder: &Folder) -> Result<Vec<Port>, Error> {
 async fn find_unfinished(
     context: &mut Context,
     folder: &Folder,
+    step: Rotation,
     ports: &[Port],
-) -> Result<Option<(Option<Rotation>, Vec<String>)>, Error> {
-    let step = folder.register.rotation;
+) -> Result<Option<(Rotation, Vec<String>)>, Error> {
     let find = |is_wrong: fn(&Port) -> bool, text: &str| -> Vec<String> {
         ports.iter().filter(|it| is_wrong(it)).map(|it| format!("{} {text}", it.title)).collect()
     };
@@ -184,16 +181,17 @@ async fn find_unfinished(
         |port| !port.trusts_new_authority(),
         "does not trust the new authority. If it runs etcd, it needs a restart too",
     );
-    if matches!(step, None | Some(Rotation::ClientKeys)) {
+    let is_early = matches!(step, Rotation::Trust | Rotation::ClientKeys);
+    if is_early {
         // A host may have come into the folder since the first step.
         add_trust(folder)?;
     }
     if !problems.is_empty() {
-        return Ok(Some((step.filter(|it| *it != Rotation::ClientKeys), problems)));
+        return Ok(Some((if is_early { Rotation::Trust } else { step }, problems)));
     }
     let problems = match step {
-        None => Vec::new(),
-        Some(Rotation::ClientKeys) => {
+        Rotation::Trust => Vec::new(),
+        Rotation::ClientKeys => {
             check_members(context, folder).await?;
             let text = "only you can tell whether the clients are ready, with --clients-ready";
             match (context.flags().bool("clients-ready"), context.flags().bool("force")) {
@@ -202,10 +200,10 @@ async fn find_unfinished(
                 (true, true) => Vec::new(),
             }
         }
-        Some(Rotation::HostKeys) => {
+        Rotation::HostKeys => {
             find(|port| port.offer.certificate != port.certificate, "shows an earlier certificate")
         }
-        Some(Rotation::Withdrawal) => {
+        Rotation::Withdrawal => {
             let text = "still trusts an old authority. If it has the new files, restart it";
             let trusting = find(|port| port.offer.authorities.len() > 1, text);
             if trusting.is_empty() { find_ignored_lists(folder).await? } else { trusting }
@@ -311,15 +309,15 @@ fn finish(context: &mut Context, folder: &mut Folder) -> Result<(), Error> {
     ))
 }
 
-fn print_step(context: &mut Context, folder: &Folder, step: Option<Rotation>) -> Result<(), Error> {
+fn print_step(context: &mut Context, folder: &Folder, step: Rotation) -> Result<(), Error> {
     let (hosts, dir) = (folder.hosts()?, folder.word());
     let send = |files: &[&str]| steps::send(folder, &hosts, &files.join(" "));
     let text = match step {
-        None => format!(
+        Rotation::Trust => format!(
             "1 of 4. Let the hosts trust the new authorities too:\n{}",
             send(&[AUTHORITY_FILES])?
         ),
-        Some(Rotation::ClientKeys) => {
+        Rotation::ClientKeys => {
             let clients = folder.holders()?.into_iter().filter(|it| it.kind != Kind::Host);
             return context.write_line(format_args!(
                 "Step 2 of 4. Give each client its three new files in {dir}/clients, and let it \
@@ -330,11 +328,11 @@ fn print_step(context: &mut Context, folder: &Folder, step: Option<Rotation>) ->
                 Vec::from_iter(clients.map(|it| it.name)).join(", ")
             ));
         }
-        Some(Rotation::HostKeys) => format!(
+        Rotation::HostKeys => format!(
             "3 of 4. Give the hosts their new keys:\n{}",
             send(&[AUTHORITY_FILES, KEY_FILES])?
         ),
-        Some(Rotation::Withdrawal) => format!(
+        Rotation::Withdrawal => format!(
             "4 of 4. Withdraw the old authorities. Older connections end, and clients reconnect:\n{}{}",
             send(&[AUTHORITY_FILES, KEY_FILES, REVOCATION_LIST])?,
             if folder.register.is_complete { String::new() } else { use_list(context, folder)? }

@@ -10,7 +10,6 @@ use pintle_proto::etcdserverpb::{
 use serde_json::{Value, json};
 
 use super::open;
-use super::rotate::NEXT;
 use crate::commands::Command;
 use crate::commands::restart::{Patience, WAIT};
 use crate::report::WRITE_OUT;
@@ -64,9 +63,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
             None => break,
         }
     }
-    let is_rotating = folder.register.rotation.is_some() || folder.path.join(NEXT).exists();
     if !folder.register.is_complete
-        && !is_rotating
+        && folder.rotation().is_none()
         && !folder.register.revoked_serials()?.is_empty()
     {
         return Err(Error::failed(format!(

@@ -32,7 +32,7 @@ pub struct Difference {
 
 /// The outcome of a replay of etcd's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RehearsalReport {
+pub struct ReplayCheckReport {
     /// The member or the file with which the result was compared.
     pub compared_with: String,
     /// The log index of the snapshot, and that of the last replayed entry.
@@ -55,7 +55,7 @@ pub struct RehearsalReport {
     pub db_bytes: (u64, u64),
 }
 
-impl RehearsalReport {
+impl ReplayCheckReport {
     /// Returns whether equal hashes have covered replayed writes.
     pub fn has_passed(&self) -> bool {
         matches!(self.verdict, Verdict::Equal(_))
@@ -83,7 +83,7 @@ impl RehearsalReport {
     }
 }
 
-impl Printable for RehearsalReport {
+impl Printable for ReplayCheckReport {
     fn simple(&self, _hex: bool) -> String {
         let ((first, last), (from, to)) = (self.indexes, self.revisions);
         let size = |bytes: Option<u64>| bytes.map_or_else(|| "unknown".to_owned(), human_bytes);

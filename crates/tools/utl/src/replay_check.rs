@@ -1,6 +1,6 @@
 //! Applies the log of etcd to a copy of an earlier snapshot, and compares the result with etcd.
 //!
-//! The guarantee: a rehearsal changes no key, member or file of etcd, and passes only if equal
+//! The guarantee: a replay check changes no key, member or file of etcd, and passes only if equal
 //! hashes have covered replayed writes. It locks no file of a running member, and takes at most
 //! half of the free space of its temporary directory.
 //!
@@ -19,7 +19,7 @@ use pintle_env::{Clock as _, RealClock, RealDisk};
 use pintle_mvcc::Backend;
 pub use pintle_mvcc::HashKv;
 use pintle_print::progress::{Progress, Unit};
-use pintle_print::rehearsal::RehearsalReport;
+use pintle_print::replay_check::ReplayCheckReport;
 use pintle_proto::Message as _;
 use pintle_proto::etcdserverpb::Metadata;
 use pintle_proto::raftpb::{Entry, EntryType};
@@ -27,7 +27,7 @@ use pintle_state::EntryRequest;
 use pintle_wal::{RecoveredLog, StoredEntries};
 
 use crate::Error;
-pub use crate::error::RehearsalError;
+pub use crate::error::ReplayCheckError;
 use etcd::StoppedEtcd;
 pub use etcd::{Etcd, EtcdFacts};
 use replica::{Replica, ScratchFile};
@@ -37,13 +37,13 @@ pub fn wal_dir(data_dir: &Path, given: Option<&Path>) -> PathBuf {
     MemberDir::of(data_dir).wal_dir(given)
 }
 
-/// Runs a rehearsal. `announce` gets a sentence before each step.
+/// Runs a replay check. `announce` gets a sentence before each step.
 pub fn run(
     snapshot: &Path,
     wal_dir: &Path,
     etcd: &dyn Etcd,
     announce: &dyn Fn(String),
-) -> Result<RehearsalReport, Error> {
+) -> Result<ReplayCheckReport, Error> {
     let facts = etcd.facts();
     let first_index = check_snapshot(snapshot, facts)?;
     // The log comes first, since etcd may purge its files while the snapshot is copied.
@@ -52,7 +52,7 @@ pub fn run(
     let last_index = first_index + entries.count();
     // A running member may have gone on since its log was copied.
     if facts.term.is_none() && last_index < facts.applied_index {
-        return Err(RehearsalError::LogEndsEarly(last_index, facts.applied_index).into());
+        return Err(ReplayCheckError::LogEndsEarly(last_index, facts.applied_index).into());
     }
     let scratch = ScratchFile::copy_of(snapshot, announce)?;
     let clock = RealClock::new();
@@ -63,7 +63,7 @@ pub fn run(
     let kinds = replay(&mut replica, &entries)?;
     let replay_time = clock.now() - opened;
     let verdict = comparison::compare(&mut replica, etcd, announce)?;
-    Ok(RehearsalReport {
+    Ok(ReplayCheckReport {
         compared_with: facts.name.clone(),
         indexes: (first_index, last_index),
         revisions: (replica.first_revision, replica.reader().current_revision()),
@@ -77,24 +77,25 @@ pub fn run(
     })
 }
 
-/// Runs a rehearsal against the db file of a stopped member, which is not kept from starting.
+/// Runs a replay check against the db file of a stopped member, which is not kept from starting.
 pub fn run_on_stopped(
     snapshot: &Path,
     wal_dir: &Path,
     data_dir: &Path,
     announce: &dyn Fn(String),
-) -> Result<RehearsalReport, Error> {
+) -> Result<ReplayCheckReport, Error> {
     let modified = || MemberDir::of(data_dir).db().metadata().and_then(|it| it.modified()).ok();
     let before = modified();
     let result = run(snapshot, wal_dir, &StoppedEtcd::open(data_dir)?, announce);
-    if modified() == before { result } else { Err(RehearsalError::HasStarted.into()) }
+    if modified() == before { result } else { Err(ReplayCheckError::HasStarted.into()) }
 }
 
 /// Returns the log index of a snapshot. It has no cluster id, so its members must identify it.
 fn check_snapshot(path: &Path, facts: &EtcdFacts) -> Result<u64, Error> {
     let backend = Backend::open_image(&RealDisk, path, pintle_bolt::Options::default(), None)?;
     let index = pintle_state::stored_applied(&backend)?.index;
-    let foreign = |reason| Err(RehearsalError::ForeignSnapshot(facts.name.clone(), reason).into());
+    let foreign =
+        |reason| Err(ReplayCheckError::ForeignSnapshot(facts.name.clone(), reason).into());
     if !pintle_state::stored_member_ids(&backend)?.iter().any(|id| facts.member_ids.contains(id)) {
         return foreign("they have no member in common");
     }
@@ -107,15 +108,15 @@ fn check_snapshot(path: &Path, facts: &EtcdFacts) -> Result<u64, Error> {
 fn read_log(dir: &Path, index: u64, facts: &EtcdFacts) -> Result<RecoveredLog, Error> {
     use pintle_wal::Error::{Gap, MissingSegment, NoSegmentFor, NoSegments};
     let log = pintle_wal::read_after(&RealDisk, dir, index).map_err(|error| match error {
-        NoSegments(dir) => RehearsalError::NoLog(dir).into(),
+        NoSegments(dir) => ReplayCheckError::NoLog(dir).into(),
         Gap { .. } | MissingSegment(_) | NoSegmentFor(_) => {
-            RehearsalError::LogMissing { index, source: error }.into()
+            ReplayCheckError::LogMissing { index, source: error }.into()
         }
         error => Error::from(error),
     })?;
     let cluster_id = Metadata::decode(log.metadata.clone()).unwrap_or_default().cluster_id();
     if facts.cluster_id.is_some_and(|id| id != cluster_id) {
-        return Err(RehearsalError::ForeignLog(facts.name.clone()).into());
+        return Err(ReplayCheckError::ForeignLog(facts.name.clone()).into());
     }
     Ok(log)
 }

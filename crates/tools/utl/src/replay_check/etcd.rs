@@ -39,7 +39,7 @@ pub struct EtcdFacts {
 
 /// The questions to a member of etcd. An answer is `None` if the revision is compacted there.
 pub trait Etcd {
-    /// Returns its state before the rehearsal.
+    /// Returns its state before the replay check.
     fn facts(&self) -> &EtcdFacts;
     /// Returns its revision at this moment.
     fn current_revision(&self) -> Result<i64, Error>;
@@ -61,7 +61,7 @@ impl StoppedEtcd {
     pub(super) fn open(data_dir: &Path) -> Result<Self, Error> {
         let opener = DbOpener { disk: Arc::new(RealDisk), lock_timeout: Some(Duration::ZERO) };
         let path = MemberDir::of(data_dir).db();
-        // The lock ends here, so that etcd can start during a long rehearsal.
+        // The lock ends here, so that etcd can start during a long replay check.
         let backend = opener.open_image(&path)?.backend;
         let reader = Store::open(backend.clone(), store_options())?.reader;
         let applied_index = pintle_state::stored_applied(&backend)?.index;

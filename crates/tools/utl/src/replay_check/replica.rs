@@ -1,5 +1,5 @@
-//! The state of pintle during a rehearsal. Its db file is a temporary copy of the snapshot, because
-//! the changes of a long log do not fit into memory.
+//! The state of pintle during a replay check. Its db file is a temporary copy of the snapshot,
+//! because the changes of a long log do not fit into memory.
 
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
@@ -16,7 +16,7 @@ use pintle_proto::raftpb::Entry;
 use pintle_state::{QuotaBytes, State};
 
 use crate::Error;
-use crate::error::RehearsalError;
+use crate::error::ReplayCheckError;
 
 /// The size of the changes in one commit. As in a member, it is small, because the syncs of etcd
 /// may wait behind it on the same disk.
@@ -37,7 +37,7 @@ impl ScratchFile {
         let is_default = std::env::var_os("TMPDIR").is_none() && on_disk.is_dir();
         let dir = if is_default { on_disk.to_owned() } else { std::env::temp_dir() };
         let failed =
-            |error| RehearsalError::Scratch { dir: dir.clone(), reason: os_error_text(&error) };
+            |error| ReplayCheckError::Scratch { dir: dir.clone(), reason: os_error_text(&error) };
         let file = tempfile::tempfile_in(&dir).map_err(failed)?;
         let max_bytes = RealDisk.space(&dir).map_or(u64::MAX, |space| space.available_bytes / 2);
         let len = snapshot.metadata().map_err(Error::file("stat", snapshot))?.len();
@@ -61,12 +61,12 @@ impl ScratchFile {
     }
 
     /// Fails before the disk gets full, which may be that of etcd.
-    fn check_size(&self, bytes: u64) -> Result<(), RehearsalError> {
+    fn check_size(&self, bytes: u64) -> Result<(), ReplayCheckError> {
         if bytes <= self.max_bytes {
             return Ok(());
         }
         let reason = format!("{} would be more than half of the free space", human_bytes(bytes));
-        Err(RehearsalError::Scratch { dir: self.dir.clone(), reason })
+        Err(ReplayCheckError::Scratch { dir: self.dir.clone(), reason })
     }
 }
 

@@ -5,7 +5,7 @@
 //! replayed write is etcd asked to hash its store.
 
 use pintle_mvcc::HashKv;
-use pintle_print::rehearsal::{Difference, Verdict};
+use pintle_print::replay_check::{Difference, Verdict};
 
 use super::etcd::Etcd;
 use super::first_difference;

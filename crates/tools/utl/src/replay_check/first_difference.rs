@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use pintle_print::rehearsal::Difference;
+use pintle_print::replay_check::Difference;
 use pintle_proto::etcdserverpb::RangeRequest;
 use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use pintle_proto::key_range::{NO_END, key_after};
