@@ -63,8 +63,16 @@ macro_rules! requests {
                 }
             }
 
-            /// Sends the request and waits for the complete reply.
-            pub async fn send(&self, grpc: &GrpcClient) -> NormalizedReply {
+            /// Sends the request and waits for the complete reply. A status first waits for the
+            /// applied index, which is published after the reply to a write.
+            pub fn ask(&self, client: &crate::Client) -> NormalizedReply {
+                if matches!(self, Self::Status(_)) {
+                    client.wait_for_applied_index().expect("the applied index catches up");
+                }
+                client.block_on(async |grpc| self.send(grpc).await)
+            }
+
+            async fn send(&self, grpc: &GrpcClient) -> NormalizedReply {
                 match self {
                     $(Self::$name(request) => {
                         let reply = grpc.call(request).await;

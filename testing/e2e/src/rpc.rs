@@ -62,12 +62,13 @@ impl Client {
     /// Waits until the status counts all committed entries as applied. Both pintle and etcd answer
     /// a write before that.
     pub fn wait_for_applied_index(&self) -> anyhow::Result<()> {
-        let mut last = None;
-        let caught_up = crate::wait_until(Duration::from_secs(30), || {
-            let status = last.insert(self.call(&StatusRequest {})).as_ref().ok()?;
-            (status.raft_applied_index == status.raft_index).then_some(())
-        });
-        caught_up.with_context(|| format!("the applied index stays behind: {last:?}"))
+        let ended =
+            crate::wait_until(Duration::from_secs(30), || match self.call(&StatusRequest {}) {
+                Ok(status) if status.raft_applied_index != status.raft_index => None,
+                outcome => Some(outcome),
+            });
+        let status = ended.context("the applied index stays behind")?;
+        status.map(drop).map_err(|error| anyhow::anyhow!("there is no status: {error:?}"))
     }
 
     /// Deactivates all alarms.

@@ -32,12 +32,7 @@ fn compare(flags: &[&str], requests: &[Request]) {
     let members = [start(&pintle, &temp_dirs[0]), start(&etcd, &temp_dirs[1])];
     let [ours, theirs] = members.each_ref().map(|member| Client::connect(member).unwrap());
     for request in requests {
-        if matches!(request, Request::Status(_)) {
-            theirs.wait_for_applied_index().unwrap();
-            ours.wait_for_applied_index().unwrap();
-        }
-        let expected = theirs.block_on(async |grpc| request.send(grpc).await);
-        let answer = ours.block_on(async |grpc| request.send(grpc).await);
+        let (expected, answer) = (request.ask(&theirs), request.ask(&ours));
         assert_eq!(answer, expected, "pintle's answer and etcd's to {request:?}");
     }
 }

@@ -71,13 +71,9 @@ fn compare(pintle: &Server, etcd: &Server, seed: u64, mix: RequestMix) -> (TestS
     let mut before = Vec::new();
     for number in 0..count {
         let request = generator.next_request();
-        if matches!(request, Request::Status(_)) {
-            theirs.client.wait_for_applied_index().unwrap();
-            ours.client.wait_for_applied_index().unwrap();
-        }
-        let expected = theirs.client.block_on(async |grpc| request.send(grpc).await);
+        let expected = request.ask(&theirs.client);
         assert!(!expected.is_lost(), "{request:?}: {expected:?}\n{}", theirs.member.log_tail());
-        let answer = ours.client.block_on(async |grpc| request.send(grpc).await);
+        let answer = request.ask(&ours.client);
         before.push(format!("{request:?}\n    {}", expected.text));
         assert!(
             answer == expected,

@@ -60,7 +60,7 @@ fn a_streamed_range_equals_the_range_for_every_sort_target() {
         for (limit, keys_only) in [(0, false), (1, true), (25, false), (40, true)] {
             let range = RangeRequest { sort_target, limit, keys_only, ..all_keys(0) };
             let [streamed, whole] = [Request::RangeStream(range.clone()), Request::Range(range)]
-                .map(|request| client.block_on(async |grpc| request.send(grpc).await).text);
+                .map(|request| request.ask(&client).text);
             assert_eq!(streamed, whole, "target {sort_target}, limit {limit}");
         }
     }

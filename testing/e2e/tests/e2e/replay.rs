@@ -82,7 +82,7 @@ fn run_requests(etcd: &Server, folder: &Path, seed: u64) -> Hashes {
             record_hash(&client, request, &mut hashes);
             continue;
         }
-        let answer = client.block_on(async |grpc| request.send(grpc).await);
+        let answer = request.ask(&client);
         assert!(!answer.is_lost(), "seed {seed}: {request:?}: {answer:?}\n{}", member.log_tail());
         generator.observe(&request, &answer);
     }

@@ -51,6 +51,8 @@ pub struct BackupReport {
     pub stalls: u64,
     /// Reports of a healthy backup that were compared with the target.
     pub health_checks: u64,
+    /// Checks that were left out, because the supervisor did not know the leader yet.
+    pub early_checks: u64,
 }
 
 /// The times at which a process has applied entries, by index.
@@ -114,6 +116,7 @@ impl BackupReport {
         self.lost_objects += other.lost_objects;
         self.stalls += other.stalls;
         self.health_checks += other.health_checks;
+        self.early_checks += other.early_checks;
     }
 }
 

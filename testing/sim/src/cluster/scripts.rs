@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use pintle_env::Disk as _;
 use pintle_node::MemberId;
 use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
 use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
@@ -10,6 +11,7 @@ use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use super::backups::Backups;
 use super::cases::Case;
 use super::event_queue::Event;
+use super::host::Host;
 use super::{Cluster, ClusterPlan, Healing, Loss, Scenario, founders, leader_loss};
 use crate::violation::{CheckResult, Checker, Violation, ensure};
 
@@ -22,6 +24,9 @@ pub enum Script {
     LateLargeBase,
     /// A wiped member gets its member list just between two alarms that name another one.
     HealingBetweenAlarms,
+    /// A wiped member is killed after it has created its data directory. It loses power later,
+    /// when it has given up its id.
+    PowerFailureAfterRemoval,
     /// A founder without `--auto-rejoin` loses its disk, and only members without the last write
     /// run beside it.
     WipedFounder,
@@ -41,6 +46,7 @@ pub fn run_script(seed: u64, script: Script) -> Result<(), Violation> {
         Script::RemovalDuringStart => remove_voter_during_start(seed),
         Script::LateLargeBase => upload_late_large_base(seed),
         Script::HealingBetweenAlarms => heal_between_alarms(seed),
+        Script::PowerFailureAfterRemoval => lose_power_after_removal(seed),
         Script::WipedFounder => founders::wipe_founder(seed, true),
         Script::WipedUnknownFounder => founders::wipe_founder(seed, false),
         Script::LateFounder => founders::start_late_founder(seed),
@@ -123,6 +129,18 @@ fn heal_between_alarms(seed: u64) -> CheckResult {
         cluster.handle_event(event)?;
     }
     Ok(())
+}
+
+fn lose_power_after_removal(seed: u64) -> CheckResult {
+    let mut cluster = start_cluster(seed, 3, true)?;
+    let id = cluster.hosts[0].id;
+    cluster.wipe(0)?;
+    // The killed process has not synced the name of the directory.
+    let Host { disk, options, .. } = &cluster.hosts[0];
+    disk.create_dir_all(&options.data_dir).expect("the new disk works");
+    cluster.wait_until("the old id is removed", |it| it.committed_state.is_removed(id))?;
+    cluster.crash_host(0, true)?;
+    cluster.wait_until_whole()
 }
 
 fn upload_late_large_base(seed: u64) -> CheckResult {

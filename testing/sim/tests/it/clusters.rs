@@ -83,7 +83,7 @@ fn a_paused_uploader_gets_time_to_notice_a_lost_object() {
 /// The member finds its leader at the instant at which its supervisor has seen none.
 #[test]
 fn the_health_of_a_backup_is_not_checked_before_the_supervisor_knows_the_leader() {
-    run_plans(7070..7071, ClusterPlan::mixed);
+    reach_case(7070, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.early_checks));
 }
 
 #[test]
@@ -91,10 +91,9 @@ fn a_member_may_join_between_two_alarms() {
     run_all(0..4, |seed| run_script(seed, Script::HealingBetweenAlarms));
 }
 
-/// A wiped member is killed while it records its loss, and later loses power.
 #[test]
 fn a_member_that_has_given_up_its_id_joins_again() {
-    run_plans(8475..8476, ClusterPlan::mixed);
+    run_all(0..8, |seed| run_script(seed, Script::PowerFailureAfterRemoval));
 }
 
 #[test]

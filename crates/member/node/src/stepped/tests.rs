@@ -1,6 +1,9 @@
 mod full_disk;
 
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::OnceLock;
+use std::task::{self, Wake};
 
 use bytes::Bytes;
 use pintle_env::{Access, Clock as _, Disk as _, DiskCall, ManualClock, SimDisk};
@@ -65,6 +68,30 @@ fn a_new_member_that_is_closed_before_its_first_step_starts_again() {
     let (disk, clock) = (SimDisk::new(1), ManualClock::default());
     bootstrap(&disk, &clock).close().expect("the member closes");
     assert_eq!(put_acknowledged(&mut bootstrap(&disk, &clock), &clock), 2);
+}
+
+/// Notes the applied index of the status at the instant at which an answer is sent.
+struct IndexAtAnswer(Arc<Context>, OnceLock<u64>);
+
+impl Wake for IndexAtAnswer {
+    fn wake(self: Arc<Self>) {
+        self.1.get_or_init(|| self.0.member_status.durable.read());
+    }
+}
+
+#[test]
+fn the_status_includes_a_change_of_the_members_once_that_is_answered() {
+    let (disk, clock) = (SimDisk::new(1), ManualClock::default());
+    let mut member = bootstrap(&disk, &clock);
+    put_acknowledged(&mut member, &clock);
+    let before = member.context.member_status.durable.read();
+    let own = pintle_state::MemberId(member.context.member_id);
+    let id = member.change_members(&MemberChange::Update(own, vec!["http://other:1".into()]));
+    let seen = Arc::new(IndexAtAnswer(Arc::clone(&member.context), OnceLock::new()));
+    let answer = Pin::new(member.pending_requests.get_mut(&id).expect("the change is pending"));
+    assert!(answer.poll(&mut task::Context::from_waker(&Arc::clone(&seen).into())).is_pending());
+    member.step(clock.now()).expect("the step succeeds");
+    assert_eq!(seen.1.get(), Some(&(before + 1)));
 }
 
 #[test]

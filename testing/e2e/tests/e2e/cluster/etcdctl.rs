@@ -275,6 +275,7 @@ impl ScriptTarget for ClusterTarget<'_> {
     fn settle(&self) {
         for at in self.cluster.running() {
             self.cluster.member(at).wait_for_storage_version().unwrap();
+            Client::connect(self.cluster.member(at)).unwrap().wait_for_applied_index().unwrap();
         }
     }
 

@@ -330,8 +330,7 @@ fn two_wiped_members_of_three_wait_whether_or_not_the_third_runs() {
     let mut cluster = start("two-wiped", 3, &[]);
     let revision = cluster.check_equal_hashes().unwrap();
     // A member can show a write before its own log has it.
-    let has_synced = || cluster.status(2).filter(|it| it.raft_applied_index == it.raft_index);
-    pintle_e2e::wait_until(TIMEOUT, has_synced).unwrap();
+    pintle_e2e::Client::connect(cluster.member(2)).unwrap().wait_for_applied_index().unwrap();
     (0..3).for_each(|at| cluster.kill(at).unwrap());
     (0..2).for_each(|at| cluster.restart_empty(at).unwrap());
     (0..2).for_each(|at| cluster.wait_for_reason(at, "no answer from m2,").unwrap());

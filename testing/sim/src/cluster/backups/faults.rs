@@ -106,8 +106,10 @@ impl Backups {
         let due = process.commits.partition_point(|(time, _)| *time + MAX_LAG <= member_time);
         let newest_due = process.commits.drain(..due).next_back();
         // A member that resumes takes several steps at one instant, and its supervisor only one.
-        if let Some((_, index)) = newest_due.filter(|_| process.leaderless_at != Some(now)) {
-            self.check_health(process, member, index)?;
+        match newest_due {
+            Some(_) if process.leaderless_at == Some(now) => self.report.early_checks += 1,
+            Some((_, index)) => self.check_health(process, member, index)?,
+            None => {}
         }
         if is_calm || process.shipper.is_none() {
             return Ok(());
