@@ -3,6 +3,9 @@
 //!
 //! The guarantee: a line has a `revision` only if its call, or the expiry of its lease, has created
 //! that revision. So the logs of all members together have at most one line for a change of a key.
+//!
+//! The leader writes the line of an expired lease. Its `keys` are the deleted keys, to which
+//! `--audit-log-prefixes` applies.
 
 mod effects;
 mod running_call;

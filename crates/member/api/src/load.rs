@@ -4,6 +4,9 @@
 //! are exact, and a row lacks at most 0.4% of a total (see [`table`]).
 //!
 //! Nothing is recorded unless somebody asks. A call then costs one load of a flag.
+//!
+//! Calls without a key and v2 watches appear only in the table of clients. The events of v2 watches
+//! are not counted.
 
 mod request_key;
 mod stream;

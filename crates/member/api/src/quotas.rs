@@ -6,6 +6,13 @@
 //!
 //! Writes are refused before they are proposed, so the log has only ordinary entries.
 //!
+//! The check has these limits:
+//!
+//! - Kubernetes can always write `compact_rev_key`, because it needs that key to compact.
+//! - Many simultaneous puts with `ignore_value` can take the history far beyond its limit.
+//! - The keys of a rule with `enforce: false` also count towards the enforced rule around it.
+//! - Each match of a `*` takes about 500 bytes of memory.
+//!
 //! Files in reading order: `rules`, `cost`, `ledger`, this one, `spare`, `store_check`, `survey`,
 //! `metrics`.
 

@@ -1,5 +1,8 @@
 //! Shell completion. Each script passes the words of the line to `pintle __complete SHELL`, which
 //! prints a candidate per line. The exit code is 1 if the shell is to offer files instead.
+//!
+//! Keys are offered if the cluster answers within half a second. Completion never asks for a
+//! password.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

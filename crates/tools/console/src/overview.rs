@@ -1,4 +1,6 @@
 //! The calls of the overview: members with their metrics, findings and load.
+//!
+//! The findings leave out the checks of `diagnose` that read all keys.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! The rights of the user, by which the pages leave out figures and buttons.
+//!
+//! The test for the role `root` is a `HashKV` call, so the audit log may have failed ones.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -2,6 +2,10 @@
 //!
 //! All members are asked at once, so one that hangs hides nothing about the others. To test writes,
 //! each voter is asked twice for the alarms, because that request goes through the log.
+//!
+//! After a start, etcd answers nothing until it has a quorum, so it counts as down. It may log the
+//! check of its certificate as a rejected connection. A stalled db file shows only once the member
+//! has written to that file.
 
 use std::collections::HashSet;
 use std::time::Duration;

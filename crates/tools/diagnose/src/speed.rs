@@ -1,4 +1,6 @@
 //! Slow disks and networks.
+//!
+//! The figures for a disk cover the whole time since the member started.
 
 use std::time::Duration;
 

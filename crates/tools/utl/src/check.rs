@@ -10,6 +10,9 @@
 //! ```
 //!
 //! Nothing is changed.
+//!
+//! The check assumes that the member's options, the other members and the free space allow a start.
+//! It checks the permissions for the caller, or for the directory's owner if the caller is root.
 
 mod db;
 mod files;

@@ -14,6 +14,12 @@
 //!
 //! The whole log is applied, since a write is acknowledged before the members store that it is
 //! committed. The ids are random, so that members with the old data cannot talk to the new cluster.
+//!
+//! Directories that are in use or belong to different clusters are refused. The copies in
+//! `member/pintle/old-TIME` are examined too, but like damaged logs they cannot prove that no write
+//! is lost. If all `.snap` files are missing, the v2 keys are lost. Writes that were lost through
+//! `--unsafe-no-fsync` go unnoticed, and so can different histories whose differing writes are
+//! compacted.
 
 mod choice;
 mod lagging_db;

@@ -6,6 +6,10 @@
 //!
 //! A call that waits holds what its client could send unasked. It is refused if the queue has no
 //! memory for that. The queue is a lane, so a flood leaves places for other connections.
+//!
+//! With a memory limit of 128 MiB, the queue holds about 500 large gRPC requests, or 25 to 100 puts
+//! of 1 MiB as JSON. A refused client that is still sending JSON over HTTP/1 may see a closed
+//! connection instead of the error.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -13,6 +13,9 @@
 //!
 //! A call waits for as long as the queue moves. If the calls before it only end by their timeouts,
 //! as without a quorum, it gets a timeout too.
+//!
+//! A client counts as stopped once it has sent nothing for half of the request timeout. For their
+//! turns, JSON requests are grouped by login token or address, and v2 requests by address.
 
 use std::net::IpAddr;
 use std::pin::Pin;

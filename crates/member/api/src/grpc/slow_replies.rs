@@ -1,5 +1,7 @@
 //! Log lines about replies that take long to send, if slow requests are logged. A client that does
 //! not open its flow control window, or does not read, slows down its own calls.
+//!
+//! Only the replies to unary gRPC calls are tracked, not those of the JSON gateway or of streams.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -9,6 +9,16 @@
 //! Rules count keys and values, but the store counts pages. The need of a rule is that in pages,
 //! which the guarantee assumes to be at least half full. It also assumes values of up to a quarter
 //! of the margin.
+//!
+//! The size of a rule is `bytes` plus `history-bytes`. A rule with a `*` reserves space for its
+//! current matches and for one more. A rule with `enforce: false` reserves nothing. The db file
+//! takes about 100 further bytes for each key, and keys without a limit of `bytes` can take
+//! reserved space too.
+//!
+//! A prefix is within its rule while its keys and its history together fit into that size, and it
+//! then needs no spare space. It also needs none while its history is within `history-bytes`, or
+//! within a tenth of the size if the rule has no `history-bytes`. With `history-bytes`, the history
+//! may take that much space plus the unused part of `bytes`.
 
 use pintle_node::StoreSpace;
 

@@ -1,5 +1,8 @@
 //! The line of a request in the audit log, if there is one. That of a watch is written when the
 //! watch begins.
+//!
+//! Methods have names like `v2.keys/PUT`. The other services are `v2.auth`, `v2.users`, `v2.roles`,
+//! `v2.members`, `v2.machines` and `v2.stats`. These lines have no revision and no operations.
 
 use bytes::Bytes;
 use http::Response;

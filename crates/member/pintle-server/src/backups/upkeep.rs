@@ -1,4 +1,12 @@
 //! The thread that checks who owns a target, and prunes it after a base or a failed upload.
+//!
+//! The check lists the target as a restore would. If the listing lacks an object that the member
+//! uploaded more than a minute ago, the backup counts as unreadable. The member then keeps
+//! uploading, but stops pruning.
+//!
+//! With a bucket, each member makes about 22,000 listings and downloads a month for these checks,
+//! and up to 43,000 more listings for each run in the target. A dispute makes that twelve times as
+//! many. The watch for clones makes 520,000 listings, and the search for lost objects 130,000.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;

@@ -1,4 +1,8 @@
 //! The end of a join, while the member runs: its promotion, and the alarms of its old id.
+//!
+//! A learner refuses most calls, and many clients do not retry them. So a replaced voter waits for
+//! its promotion before it answers clients, unless an operator has removed it. If it was restarted
+//! in the middle of the replacement, only its metrics URLs answer probes during that wait.
 
 use std::time::Duration;
 

@@ -5,6 +5,9 @@
 //! empty. With further targets in `--backup-url`, they take the one that gets furthest, and wait
 //! unless it provably has all that the others have. And they form no cluster in the place of one
 //! that had other voters, which may still run.
+//!
+//! An empty directory in `--backup-url` looks like a volume that is not mounted, so the members
+//! wait for it too.
 
 use std::cell::Cell;
 use std::cmp::Reverse;

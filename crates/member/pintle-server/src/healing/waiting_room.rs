@@ -3,6 +3,8 @@
 //! It speaks HTTP/1 only. `/readyz?allow_unformed=true` passes while no cluster can be serving: all
 //! initial members that run are empty, and the peer ports of the others refuse connections. At
 //! least one member fails this probe until there is a cluster.
+//!
+//! That probe lets a StatefulSet go on to replace pods that could not start.
 
 use std::collections::BTreeMap;
 use std::io;

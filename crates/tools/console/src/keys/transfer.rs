@@ -2,6 +2,8 @@
 //!
 //! The guarantee: no write of another client is replaced. A key is put only if it is missing, or
 //! still has the revision that the page was told.
+//!
+//! Undo skips the same keys as `undelete`. By default, an import skips keys that had a lease.
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};

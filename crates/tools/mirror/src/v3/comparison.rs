@@ -10,6 +10,10 @@
 //! - The revision has grown by more than the raft index, as after `--bump-revision`.
 //! - An old key without a lease has no copy.
 //! - Keys without a lease are gone, and no member of the source has kept running.
+//!
+//! One restore goes unnoticed: the mirror is disconnected during it, clients write all lost keys
+//! again, and the source compacts past the last copied revision. The source's values then overwrite
+//! the copies.
 
 use bytes::Bytes;
 use pintle_proto::mvccpb::KeyValue;

@@ -1,4 +1,11 @@
 //! The stored state of a mirror.
+//!
+//! If the mirror of another cluster already uses the key, this mirror appends `@` and the cluster
+//! ID to the name. Position keys are never copied.
+//!
+//! If the user may not read and write the position, each start copies all keys, a second mirror
+//! goes unnoticed, and a drain fails if the target has extra keys. If the user may not read the
+//! copies either, each reconnection copies all keys, and a drain always fails.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,7 @@
 //! The revisions of the target that tell copies from the keys of other clients.
+//!
+//! If other clients have written under the prefix more than 63 times, some copies may not be
+//! recognized. The mirror leaves such keys alone, and prints their number.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

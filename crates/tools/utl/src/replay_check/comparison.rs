@@ -3,6 +3,11 @@
 //! A hash covers the writes after the previous compaction, up to its own revision. etcd keeps the
 //! hashes of its last ten compactions, so these cost it nothing. Only if none of them covers a
 //! replayed write is etcd asked to hash its store.
+//!
+//! A follower is asked for that, or the leader if there is none. The hashes cover no leases, users
+//! or v2 keys. If they cover only some of the writes, the 50 newest keys of the other writes are
+//! compared. If the log files end before etcd's log does, a rehearsal can pass although etcd has
+//! executed their last writes and pintle has refused them.
 
 use pintle_mvcc::HashKv;
 use pintle_print::replay_check::{Difference, Verdict};
