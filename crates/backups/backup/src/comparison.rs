@@ -1,5 +1,10 @@
 //! Compares the logs of two runs. Only the id of a request tells two histories apart: cluster id,
 //! term and index repeat after a wipe, a restore or a clone.
+//!
+//! A base is compared only by its index and revision. So a wiped, rolled-back or cloned cluster can
+//! pass for the original if it has reached both before it uploads its first entry. That happens if
+//! it has run without backups for long enough, or if it lacks just one change without a revision
+//! that the original has saved only in a base of `backup now`.
 
 use pintle_env::Unpoisoned as _;
 

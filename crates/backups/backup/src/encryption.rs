@@ -2,6 +2,9 @@
 //!
 //! The guarantee: such a member uploads nothing before the target has shown that its newest base
 //! is not encrypted, or has denied the right to look.
+//!
+//! It looks before its first upload and before each base. If another member begins to encrypt, it
+//! stops within about two minutes.
 
 use std::cmp::Reverse;
 

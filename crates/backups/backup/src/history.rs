@@ -2,6 +2,10 @@
 //!
 //! A *history* is one sequence of log entries. Clusters with different ids have different ones. So
 //! do clusters with the same id after a wipe, a rollback or a clone: these get different numbers.
+//!
+//! A run has no origin if it is of format 1, or if a new member could not list the target. It then
+//! belongs to the history of the cluster's previous run, and may be pruned early if its clock was
+//! far behind.
 
 use std::collections::BTreeSet;
 use std::fmt;

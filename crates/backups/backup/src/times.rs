@@ -21,6 +21,10 @@
 //! The guarantee: `ranges` and `plan_time` use the same rule, so no listed time is refused
 //! because a member was behind. Unreadable objects, rival histories and a clock that has jumped can
 //! still prevent a restore.
+//!
+//! If two runs cover a time, the one with more data is taken. If they contradict each other, a
+//! restore warns, and `export` and `undelete` ask for `--run`. A restore also warns if one member's
+//! uploads for that time are lost or unreadable.
 
 use crate::buffer::MAX_CLOCK_LEAD;
 use crate::comparison::Comparison;

@@ -8,6 +8,16 @@
 //! Responses, including error texts, are those of etcd's grpc-gateway. RPCs are called in the same
 //! process, without a gRPC connection. When a client disconnects, its call is dropped.
 //!
+//! `docs/develop/gateway.md` has the differences from etcd 3.7.1, except for these small ones:
+//!
+//! - A WebSocket ends with a close frame. etcd just closes the connection.
+//! - Line breaks in base64 are skipped, as in etcd 3.5. etcd accepts them only for some lengths.
+//! - Replies have no spaces between fields. etcd may add some, depending on its build.
+//! - No trailers are sent. With `TE: trailers`, etcd sends `Grpc-Trailer-Content-Type` after an
+//!   error.
+//! - If the member stops, a stream ends with code 14 and `etcdserver: server stopped`. etcd sends
+//!   the error of its internal connection.
+//!
 //! Files in reading order: `host`, `paths`, `headers`, `json_values`, `call`, `stream`,
 //! `call_counter`, `reply`, `error_format`, `large_reply`, `websocket`.
 

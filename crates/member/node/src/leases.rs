@@ -17,6 +17,13 @@
 //! gives the waiting renewals time to arrive (`raft_loop::leases`). Only a renewal that must clear
 //! a checkpoint waits for the disk, and it keeps extending its lease meanwhile.
 //!
+//! A lease can end up to 250 ms early in one case. An etcd member is elected, without a transfer
+//! of leadership, within 250 ms of the last contact with a pintle leader that still runs. Within
+//! the same 250 ms, the client renews first at the new leader and then at the old one.
+//!
+//! An etcd leader does not ask for a quorum before it answers. Its clients therefore keep their
+//! leases through a slightly longer partition, but their last renewals are not safe.
+//!
 //! The methods of [`Context`] use no timers, so the simulation runs them too.
 
 use std::task::Poll;

@@ -20,6 +20,13 @@
 //! Without one of them, a member refuses to start with the options that need it.
 //!
 //! This is the only crate of pintle with a stable API. `docs/develop/embedding.md` is its manual.
+//!
+//! One inotify descriptor and tokio's socket pair for signals are shared by all members, and stay
+//! open. A DNS lookup that hangs, or an audit log whose disk does, keeps its thread until it
+//! returns.
+//!
+//! The first use of TLS in a process takes 65 ms more, unless the build has
+//! `AWS_LC_SYS_NO_JITTER_ENTROPY=1` in its environment.
 
 // Files in reading order: `config`, `member`, `error`, `start`, `data_dir`, `listeners`,
 // `certificates`, `free_ports`, `bootstrap`, `healing`, `run`, `part_options`, `audit_log`,

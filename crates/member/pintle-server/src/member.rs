@@ -18,7 +18,10 @@ use crate::{Config, Error, StopReason};
 /// The usual stack of a main thread. Loading nested v2 directories is recursive.
 const STACK_BYTES: usize = 8 << 20;
 
-/// A running member. Dropping it is like [`Member::blocking_stop`], but waits for no client.
+/// A running member. Dropping it is like [`Member::blocking_stop`], but waits only 0.2 seconds
+/// for clients. A stop waits up to five seconds and two election timeouts for calls in progress,
+/// and half a second for a silent client. Both wait while the member reads its files at the start,
+/// and for a disk that hangs.
 ///
 /// The `async` methods work with any executor. The `blocking_` ones need none, and may be called
 /// inside one too.

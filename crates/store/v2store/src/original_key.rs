@@ -4,6 +4,10 @@
 //! and `m\u{fffd}ller` name the same node. That file or directory records its original name, and a
 //! member refuses to propose a write with another one. The record never changes the result of a log
 //! entry, because etcd and earlier versions of pintle do not keep it.
+//!
+//! Their snapshots lack the original names, so the next write to such a key succeeds and determines
+//! its name. The check also misses a write that a member of etcd accepts, and two first writes at
+//! different members at the same time. The log warns in all these cases.
 
 use std::sync::Arc;
 

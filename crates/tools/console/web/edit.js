@@ -35,7 +35,7 @@ import {
 
 /**
  * The input that was neither saved nor cancelled, by the link of its editor. Values may be secrets,
- * so drafts are kept only in memory.
+ * so drafts are kept only in memory. They end with the page or at a logout.
  * @type {Map<string, Draft>}
  */
 const drafts = new Map();

@@ -2,6 +2,10 @@
 //!
 //! Cluster IDs cannot decide this: clusters with the same configuration have the same one, and
 //! asking for it would send the context's password to the other cluster.
+//!
+//! An endpoint passes if it is one of the context's in any spelling, or a client URL in a member
+//! list that also has an endpoint of the context. Either both of these are loopback addresses, or
+//! neither is.
 
 use pintle_client::{endpoint_url, split_endpoints};
 use pintle_proto::etcdserverpb::MemberListRequest;

@@ -1,4 +1,6 @@
 //! Ends a process group: now, or if this process dies, even by `kill -9`.
+//!
+//! The guard is a `/bin/sh` that starts a moment after the command.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;

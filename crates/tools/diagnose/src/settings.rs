@@ -1,5 +1,8 @@
 //! The settings that should be equal on all members, and the one that keeps them from forming an
 //! empty cluster.
+//!
+//! The voters that run pintle must agree on whether they make backups, keep an audit log and heal
+//! themselves. They must have the same quotas, revocation lists and `--max-cluster-version`.
 
 use std::collections::BTreeMap;
 

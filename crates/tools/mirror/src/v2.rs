@@ -15,6 +15,9 @@
 //! - A key that another client has written is neither overwritten nor deleted.
 //! - Of two processes with the same prefix, the one that was started last continues.
 //!
+//! The migration stops with an error if two keys would get the same name, or if a value exceeds
+//! the target's `--max-request-bytes`.
+//!
 //! Files in reading order: `source`, `target`, `copier`, `history`, `copier/finish`, `names`.
 
 mod copier;

@@ -3,6 +3,9 @@
 //! The guarantee: by default, caches and buffers together get less than three quarters of the
 //! limit, and never more than they get without one. They are seldom full at the same time. The rest
 //! is for the index of the keys, for connections, and for the program itself.
+//!
+//! With the default options, memory use falls again within about 15 seconds after a burst of
+//! writes. It stays higher while another member is away, whose missing entries are kept.
 
 use crate::options::{Settings, Source};
 
@@ -19,15 +22,16 @@ pub struct MemoryBudget {
     pub values: u64,
     /// `--page-cache-bytes`.
     pub page_cache: u64,
-    /// Log entries that are not applied yet, or are kept for other members.
+    /// Log entries that are not applied yet, or are kept for other members. Beyond this, members
+    /// that are behind get entries from the disk, and writes wait.
     pub log_entries: u64,
-    /// Applied changes that are not in the db file yet.
+    /// Applied changes that are not in the db file yet. Beyond this, writes wait for the disk.
     pub write_buffers: u64,
     /// `--request-memory-bytes`; 0 is no limit.
     pub requests: u64,
     /// `--recent-events-bytes`.
     pub recent_events: u64,
-    /// Events that wait for slow watchers.
+    /// Events that wait for slow watchers. Beyond this, those get them from the db file later.
     pub watches: u64,
     /// `--backup-buffer-bytes`, for each target.
     pub backup_buffer: u64,

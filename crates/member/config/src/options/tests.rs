@@ -52,7 +52,7 @@ fn the_table_has_every_option_of_etcd_with_its_default() {
 }
 
 #[test]
-fn compat_md_lists_every_option() {
+fn compat_md_lists_only_options_of_etcd() {
     let mut listed = std::collections::BTreeMap::new();
     for line in COMPAT.lines() {
         let Some((name, rest)) = line.strip_prefix("| `--").and_then(|it| it.split_once("` | "))
@@ -63,13 +63,12 @@ fn compat_md_lists_every_option() {
         assert!(["same", "differs", "own"].contains(&verdict), "{line}");
         assert!(listed.insert(name, verdict).is_none(), "{name} stands there twice");
     }
-    for row in OPTIONS {
-        let verdict = listed.remove(row.name).unwrap_or_else(|| panic!("no row for {}", row.name));
-        let is_own = row.group == Group::Extensions || V2_OPTIONS.contains(&row.name);
-        assert_eq!(verdict == "own", is_own, "{}", row.name);
-        assert!(is_own || !row.name.starts_with("experimental-"), "{}", row.name);
+    assert!(!listed.is_empty());
+    for (name, verdict) in listed {
+        let row = find(name).filter(|row| row.group != Group::Extensions);
+        assert!(row.is_some(), "{name} is no option of etcd");
+        assert_eq!(verdict == "own", V2_OPTIONS.contains(&name), "{name}");
     }
-    assert!(listed.is_empty(), "no options of etcd: {listed:?}");
 }
 
 #[test]

@@ -7,6 +7,9 @@
 //! A client's read that stalls continues on another thread. A large range whose reply has begun
 //! fails with `Unavailable` instead, so that the client repeats it. A follower whose log is stalled
 //! refuses snapshots, so that the leader need not keep its log in memory for it.
+//!
+//! An idle member notices a stall only at its next write, and a member that is starting logs none.
+//! On file systems such as NFS, a probe on a client URL can be stuck for the whole stall.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Warnings about slow requests, with the time that each phase took.
+//!
+//! Writes, ranges and read-only transactions are covered. The phases of a write are queue, fsync,
+//! replication, apply and reply. A read has the confirmation of the leader, and the read itself.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

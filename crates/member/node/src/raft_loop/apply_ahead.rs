@@ -12,6 +12,10 @@
 //! - The applied index in the member's status and metrics.
 //! - The answers to requests other than for keys, leases and logins. Health checks, `diagnose` and
 //!   a learner before its promotion use such requests to find out whether the disk works.
+//!
+//! A member also waits for its own sync just after the leader or the members have changed. A
+//! serving learner applies only entries that it has synced. With `--disk-stall-timeout=0`, applying
+//! ahead ends once a sync has taken 2 s.
 
 use std::collections::VecDeque;
 

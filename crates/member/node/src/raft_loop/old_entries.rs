@@ -5,6 +5,10 @@
 //!
 //! Raft leaves such members to this module, which has another thread read their next entries. If
 //! that fails, or a snapshot is cheaper, it tells raft to send one.
+//!
+//! The leader also sends a snapshot if the missed log exceeds half of the free quota, or if it
+//! cannot be sure which data the member has. `--catch-up-log-bytes` is rounded down to whole
+//! segments, and also applies while a snapshot is being sent.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -13,6 +13,10 @@
 //!
 //! - pintle 0.1.0 has no [fence](super::fence), so such an election would fail writes.
 //! - etcd goes on renewing leases while it is cut off, so such an election could end a lock early.
+//!
+//! The probe begins after a fifth of the election timeout without a message, and after at least two
+//! heartbeat intervals. It waits for four round trips if they take longer than a tenth of the
+//! timeout. A sidecar or a proxy that accepts the connection counts as the leader's kernel.
 
 use std::time::Duration;
 

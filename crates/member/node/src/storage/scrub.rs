@@ -2,6 +2,8 @@
 //!
 //! Guarantee: damage in pages that no client reads is found within `--scrub-interval` plus the time
 //! of a pass. No step keeps pages from being used again.
+//!
+//! Damage on the disk goes unnoticed while the operating system caches the page.
 
 use std::time::Duration;
 

@@ -10,6 +10,8 @@
 //!
 //! Streams that require a leader end with `no leader` if there is none, and calls of the
 //! Maintenance service go on.
+//!
+//! The other member must run pintle, or etcd 3.5 or newer.
 
 use std::time::Duration;
 

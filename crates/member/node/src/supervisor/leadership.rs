@@ -29,6 +29,13 @@
 //! etcd is also asked for a linearizable read, which shows that its disk works. For a transfer by
 //! priority, the candidate's log may be at most a second behind, and it must not have been elected
 //! within the last minute. Members forget these times when they restart.
+//!
+//! A leader with a stalled log hands over also with `--slow-leader-transfer=false`.
+//!
+//! A closed peer port counts after an election timeout. While one of three members is down, the
+//! leader stays, because one link does not show which end is at fault. A member that has handed
+//! over for its disk waits ten minutes, since some disks are slow only under a leader's load. The
+//! leader cannot check which members a candidate reaches if that candidate runs etcd.
 
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,13 @@
 //!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
+//!
+//! With the default election timeout, a leader becomes mute 250 ms into the sync if the quorum
+//! needs a voter that has stopped answering. If the election fails, it serves reads and renewals
+//! for 2.5 s before it tries again. Without `--pre-vote`, it is mute for the whole stall.
+//!
+//! A leader does not wait for a report of a cut between its followers, because each failover for a
+//! stalled log would then take about a second longer than with etcd.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -3,6 +3,10 @@
 //! The guarantee: it writes nothing before it has checked the whole file, and changes no key that
 //! exists unless it is told to. It writes no key that is as in the file already, so it can be
 //! repeated after any interruption.
+//!
+//! It needs 16 bytes of memory per key, and never gives the key of a lock or an election its lease.
+//! If the cluster refuses a key, some later keys may be written already. A dry run cannot predict
+//! that.
 
 mod batch;
 mod checked_file;

@@ -2,6 +2,10 @@
 //!
 //! The guarantee: it changes no key that exists, and writes nothing before it has read all keys. So
 //! it can be repeated after any interruption.
+//!
+//! All keys are held in memory. If the server refuses one, the others are restored, and the exit
+//! code is 1. The key of a lock or an election is skipped, because it would block everyone until
+//! its lease ends.
 
 mod namespace;
 

@@ -6,6 +6,10 @@
 //! `/etc/etcd/.deployed` has the files as they were last sent, and checksums of those in `pki`. So
 //! an edit on the host differs from both sides. A mark there outlasts a run that is interrupted
 //! between a new config file and the restart.
+//!
+//! No file is deleted, and a further file, such as a key for tokens, causes no restart. If a new
+//! host has the machine of a retired one, the old data directory becomes `cluster.retired`. With
+//! the same name and address, the member only gets new keys, unless it has left the cluster.
 
 use std::collections::BTreeSet;
 use std::path::Path;

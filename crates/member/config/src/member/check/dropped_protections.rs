@@ -5,6 +5,18 @@
 //!
 //! Only the resulting settings are judged. So it does not matter why a setting is ignored, and one
 //! that another setting makes up for stops nothing.
+//!
+//! | mistake | example |
+//! |---|---|
+//! | an old or misspelt name | `ETCD_CA_FILE`, `backup-keyfile` |
+//! | a flag or variable that the config file replaces | `--client-cert-auth` with a config file |
+//! | a flag that becomes the value of another | `--name $UNSET --client-cert-auth` |
+//! | a key that is not read | outside of its section, in a repeated one, in a second document |
+//! | a check beside a generated certificate | `--peer-client-cert-auth` with `--peer-auto-tls` |
+//! | a list, while callers need no certificate | `--client-crl-file` alone |
+//!
+//! An empty or false value never stops a start. Settings for certificates do not count while all
+//! their URLs use `http`, and a key does not count without `--backup-url`.
 
 use pintle_net::TlsInfo;
 

@@ -3,6 +3,11 @@
 //! The guarantee: a learner asks only after it has synced new entries in time for some seconds, and
 //! with the same member list as a quorum. Learners take no more votes than `--max-voters` leaves,
 //! and a voter that replaces itself gets its vote back.
+//!
+//! A voter that is switched off in the middle of its replacement may be missing from the member
+//! list. A new machine can then take its vote, so that the cluster later exceeds `--max-voters`. If
+//! the voter is wiped again before its promotion, it stays a learner until an operator promotes it.
+//! A learner for which `--max-voters` leaves no vote passes `/readyz`.
 
 use std::time::Duration;
 
