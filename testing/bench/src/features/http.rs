@@ -107,6 +107,9 @@ pub(super) fn v2(trial: &mut Trial) -> anyhow::Result<()> {
     ] {
         trial.repeat(name, Linear, 20, async |_| call(line, "").await)?;
     }
+    // The deletion of its very last v2 key makes a member take a snapshot, for the sake of etcd
+    // 3.7.
+    trial.prepare(call("PUT /v2/keys/other", &form))?;
     trial.repeat("v2: recursive deletions", Linear, 2, async |at| {
         call(&format!("DELETE /v2/keys/{}?recursive=true", ["app", "queue"][at]), "").await
     })

@@ -9,13 +9,19 @@ use pintle_proto::etcdserverpb::{
 use pintle_proto::rpc;
 
 use super::client::{KEYS, PUTS_PER_TXN, commit, delete, end_of, fill, get, list, read, shuffled};
-use super::trial::Trial;
 use super::trial::Work::{Constant, Linear};
+use super::trial::{Trial, Work};
 use crate::grpc::{Connection, frame};
 use crate::server::ServerFeatures;
 
 fn sorted(target: SortTarget, order: SortOrder, limit: i64) -> RangeRequest {
     RangeRequest { sort_target: target.into(), sort_order: order.into(), limit, ..list("app/") }
+}
+
+/// Returns the number of ranges in a row. A few short ones would vanish in the work of an idle
+/// member.
+fn calls(work: Work) -> usize {
+    if work == Constant { 50 } else { 5 }
 }
 
 pub(super) fn in_memory(trial: &mut Trial) -> anyhow::Result<()> {
@@ -41,8 +47,8 @@ pub(super) fn in_memory(trial: &mut Trial) -> anyhow::Result<()> {
             PUTS_PER_TXN,
         ),
     ] {
-        let name = format!("5 ranges: {name}");
-        trial.repeat(&name, work, 5, async |_| read(&member, &request, rows).await)?;
+        let name = format!("{} ranges: {name}", calls(work));
+        trial.repeat(&name, work, calls(work), async |_| read(&member, &request, rows).await)?;
     }
     trial.repeat("5 ranges: all, as a stream", Linear, 5, async |_| {
         let mut body = member.method(rpc::RANGE_STREAM.path)?.send(frame(&all)).await?;
@@ -74,8 +80,8 @@ pub(super) fn in_memory(trial: &mut Trial) -> anyhow::Result<()> {
         ("keys only", Linear, RangeRequest { keys_only: true, ..old.clone() }, keys),
         ("first key", Constant, RangeRequest { limit: 1, ..old }, 1),
     ] {
-        let name = format!("5 ranges at an old revision: {name}");
-        trial.repeat(&name, work, 5, async |_| read(&member, &request, rows).await)?;
+        let name = format!("{} ranges at an old revision: {name}", calls(work));
+        trial.repeat(&name, work, calls(work), async |_| read(&member, &request, rows).await)?;
     }
     let deleted = trial.measure("deletion of a prefix", Linear, member.unary(&delete("app/")))?;
     trial.prepare(commit(&member))?;
