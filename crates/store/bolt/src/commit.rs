@@ -90,6 +90,7 @@ fn commit(
     let mut pages = PageWriter::new(writer, tx.base, shared, placement);
     let spilled = spill_changes(tx, loader, &mut pages);
     let spilled = spilled.and_then(|root| pages.flush().map(|()| root));
+    assert!(spilled.is_err() || pages.gathered_bytes.is_empty(), "the sync covers all pages");
     let plan = pages.plan;
     let prepared = spilled.and_then(|root| {
         let txid = tx.base.next_txid()?;
@@ -108,6 +109,7 @@ fn commit(
             return Err(error);
         }
     };
+    assert_ne!(meta.page_id(), tx.base.page_id(), "the meta page of the last commit stays");
     let checksums = shared.pager.checksums.as_ref();
     if let Some(checksums) = checksums {
         let loader = Loader { high_water: meta.high_water, ..loader };
@@ -263,12 +265,15 @@ impl<'a> PageWriter<'a> {
         if self.gathered_bytes.is_empty() {
             return Ok(());
         }
+        let run_bytes = self.gathered.len * page_size;
+        assert_eq!(self.gathered_bytes.len() as u64, run_bytes, "a write stays within its run");
         self.write_at(self.gathered.start, &self.gathered_bytes)?;
         self.gathered_bytes.clear();
         Ok(())
     }
 
     fn write_at(&self, page: u64, bytes: &[u8]) -> Result<(), Error> {
+        assert!(page >= 2, "no node overwrites a meta page");
         let at = page * self.page_size() as u64;
         self.shared.pager.file.write_all_at(bytes, at).map_err(Error::io("write pages to"))
     }

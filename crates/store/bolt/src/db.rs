@@ -269,6 +269,7 @@ impl Shared {
         let freed_pages: u64 = freed.iter().map(|run| run.len).sum();
         let unused_pages = writer.freelist.unused_pages() + freed_pages;
         let mut state = self.state();
+        assert_eq!(meta.txid, state.current.txid + 1, "commits are published in order");
         state.current = meta;
         state.unused_pages = unused_pages;
         let readers: Vec<u64> = state.readers.keys().copied().collect();

@@ -84,6 +84,7 @@ impl Freelist {
     ) {
         for run in freed {
             let written_by = self.written_by.remove(&run.start).unwrap_or(0);
+            assert!(written_by < txid, "a page is freed after the commit that wrote it");
             self.pending.push(Pending { run: *run, written_by, freed_by: txid });
             self.pending_pages += run.len;
         }

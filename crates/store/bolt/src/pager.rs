@@ -161,6 +161,7 @@ impl Pager {
     }
 
     fn verify(&self, bytes: &mut [u8], id: u64) -> Result<(), Error> {
+        assert!(bytes.len().is_multiple_of(self.page_size), "only whole pages can be verified");
         let Some(checksums) = &self.checksums else { return Ok(()) };
         for (id, page) in (id..).zip(bytes.chunks_exact_mut(self.page_size)) {
             let found = checksum(page);

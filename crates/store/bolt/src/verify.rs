@@ -29,6 +29,7 @@ impl ReadTx {
     /// Reads whole pages, of which some may be free.
     pub(crate) fn read_pages(&self, first: u64, pages: &mut [u8]) -> Result<(), Error> {
         let pager = self.snapshot.pager();
+        assert!(pages.len().is_multiple_of(pager.page_size), "only whole pages can be verified");
         self.read_file(first * pager.page_size as u64, pages)?;
         let Some(checksums) = &pager.checksums else { return Ok(()) };
         for (id, page) in (first..).zip(pages.chunks_exact_mut(pager.page_size)) {

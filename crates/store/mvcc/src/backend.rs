@@ -217,6 +217,8 @@ impl Backend {
             self.shared.is_growing.store(true, Ordering::Relaxed);
         }
         let done = self.buffers_mut().sealed.take();
+        let is_committed = done.as_ref().is_some_and(|done| Arc::ptr_eq(done, &sealed));
+        assert!(is_committed, "a sealed buffer is dropped only after its commit");
         self.shared.commits.fetch_add(1, Ordering::AcqRel);
         // Freeing thousands of values takes a while, so it happens without the lock.
         drop(done);

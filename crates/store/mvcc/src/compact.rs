@@ -239,6 +239,9 @@ impl CompactJob {
             deleted_bytes += found.map_or(0, |at| leaf[at].1);
             keys.push(key);
         }
+        debug_assert!(keys.is_sorted(), "a tombstone is deleted after its puts");
+        let is_old = keys.last().is_none_or(|newest| newest.revision.main <= self.revision);
+        assert!(is_old, "a compaction deletes no record after its revision");
         self.shared.backend.delete_records(&keys, leaf_bytes - deleted_bytes);
         self.deleted += keys.len();
         obsolete.truncate(obsolete.len() - keys.len());
@@ -276,12 +279,16 @@ impl CompactJob {
                 dropped.push(*key);
             }
         }
+        let is_old = dropped.last().is_none_or(|newest| newest.revision.main <= self.revision);
+        assert!(is_old, "a compaction deletes no record after its revision");
         self.shared.backend.delete_records(&dropped, retained_bytes);
         self.deleted += dropped.len();
         Ok(next)
     }
 
     fn finish(&mut self) -> Phase {
+        let oldest = self.shared.compactions().front().copied();
+        assert_eq!(oldest, Some(self.revision), "compactions finish in the order of revisions");
         write_compaction_mark(&self.shared.backend, FINISHED_COMPACTION, self.revision);
         if self.stores_hash {
             self.shared.store_hash(self.hasher.finish());

@@ -162,6 +162,8 @@ impl Shared {
     /// Sets the compacted revision. Reads below it fail from now on.
     pub(crate) fn set_compacted(&self, revision: i64) {
         let _index = self.index_mut();
+        assert!(revision > self.compacted(), "the compacted revision only rises");
+        assert!(revision <= self.current(), "the current revision stays readable");
         self.compacted.store(revision, Ordering::Release);
     }
 

@@ -57,7 +57,8 @@ impl Writer {
         CompactJob::schedule(&self.shared, revision)
     }
 
-    fn assert_no_unfinished_txn(&self) {
+    /// Panics if a transaction has changed keys and was dropped without [`WriteTxn::finish`].
+    pub fn assert_no_unfinished_txn(&self) {
         assert!(self.events.is_empty(), "the last write transaction was dropped without finish");
     }
 }
@@ -222,6 +223,11 @@ impl WriteTxn<'_> {
         if !changed {
             return TxnResult { revision, changed, events: Arc::default() };
         }
+        assert_eq!(self.shared().current(), self.begin, "there is one writer at a time");
+        debug_assert!(
+            self.writer.events.iter().all(|event| event.revision.main == revision),
+            "all changes of a transaction have its revision"
+        );
         self.shared().publish(revision);
         TxnResult { revision, changed, events: Arc::from_iter(self.writer.events.drain(..)) }
     }

@@ -201,6 +201,7 @@ impl<P: Payload, S: Storage<P>> RaftLog<P, S> {
     }
 
     pub(crate) fn restore(&mut self, snapshot: Snapshot<P>) {
+        assert!(snapshot.meta.id.index > self.committed, "a snapshot raises the commit index");
         self.committed = snapshot.meta.id.index;
         self.unstable.restore(snapshot);
     }
@@ -257,6 +258,7 @@ impl<P: Payload, S: Storage<P>> RaftLog<P, S> {
         self.apply_ahead_bytes =
             self.apply_ahead_bytes.saturating_sub(ahead.map(Entry::size).sum());
         self.applying = self.applying + returned.len() as u64;
+        assert!(self.applying <= self.committed, "only committed entries are applied");
         self.budget.used = self.budget.used.saturating_add(bytes);
         self.budget.paused = self.budget.used >= self.budget.max || self.applying < end;
         Ok(bytes)

@@ -320,6 +320,10 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
         }
         ready.read_states.append(&mut self.raft.read_states);
         ready.messages.append(&mut self.raft.messages);
+        debug_assert!(
+            !ready.messages.iter().any(|message| message.body.waits_for_append()),
+            "votes and acknowledgements wait for the disk"
+        );
         ready.apply = self.next_apply()?;
         ready.append = self.next_append(ready.apply.as_ref());
         self.raft.trace(|_| TraceKind::Ready);
@@ -353,6 +357,10 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
         let raft = &mut self.raft;
         let now = raft.hard_state();
         let before = core::mem::replace(&mut self.prev_hard_state, now);
+        assert!(now.term >= before.term, "the term never falls");
+        assert!(now.commit >= before.commit, "the commit index never falls");
+        let has_voted_in_term = now.term == before.term && before.vote.is_some();
+        assert!(!has_voted_in_term || now.vote == before.vote, "a member votes once per term");
         let snapshot = raft.log.unstable.next_snapshot().cloned();
         let entries: Vec<_> = raft.log.unstable.next_entries().cloned().collect();
 

@@ -140,6 +140,8 @@ impl State {
             Ok(()) => self.dispatch(entry, request, reply_wanted)?,
             Err(rejected) => rejected.into(),
         };
+        // A request that was rejected halfway would have changed keys without a revision.
+        self.writer.assert_no_unfinished_txn();
         let used_revisions = self.writer.revision().wrapping_sub(before);
         match result.outcome {
             // A request that exceeds the quota of this member is executed, as on the others.
@@ -159,6 +161,7 @@ impl State {
         request: &Request,
         now: UnixTime,
     ) -> Option<WriteResult> {
+        assert!(!self.is_applying(), "entries are applied one after the other");
         if !self.is_next(entry) {
             return None;
         }
@@ -174,6 +177,7 @@ impl State {
     /// Advances the applied index past an entry without a request: the first entry of a new leader,
     /// or a conf change that raft replaced by an empty entry.
     pub fn apply_empty(&mut self, entry: EntryId) {
+        assert!(!self.is_applying(), "entries are applied one after the other");
         if self.is_next(entry) {
             self.applied = entry;
         }

@@ -316,6 +316,8 @@ impl State {
         if self.is_applying {
             return false;
         }
+        // The db file gets only whole entries.
+        self.writer.assert_no_unfinished_txn();
         assert!(self.applied.index >= self.stored_applied.index, "the stored index never falls");
         if self.applied != self.stored_applied {
             self.write([schema::consistent_index(self.applied.index)]);

@@ -458,6 +458,7 @@ impl Wal {
     }
 
     fn write_encoded(&mut self) -> io::Result<()> {
+        assert!(!self.broken, "nothing is written after a failed write or sync");
         let bytes = self.encoder.bytes();
         assert!(bytes.len().is_multiple_of(8), "frames are padded, so that no length is torn");
         let tail = &mut self.tail;
@@ -502,6 +503,7 @@ impl Wal {
         let name = SegmentName { sequence, index };
         let file = Arc::clone(&segment.file);
         self.locked.push(LockedSegment { name, file: segment.file });
+        assert_eq!(self.unsynced, 0, "a segment is synced before the next one begins");
         let (path, zeroed_to) = (segment.path, segment.zeroed_to);
         self.tail = Tail { file, path, offset: 0, zeroed_to, large_bytes: 0 };
         self.encoder.encode_crc();
@@ -516,6 +518,7 @@ impl Wal {
         self.write()?;
         self.sync()?;
 
+        assert_eq!(self.unsynced, 0, "a segment is synced before it gets its name");
         let path = self.dir.join(name.to_string());
         let renamed = self.disk.rename(&self.tail.path, &path);
         renamed.map_err(Error::io("rename", &self.tail.path))?;

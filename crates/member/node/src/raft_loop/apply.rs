@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pintle_proto::etcdserverpb::InternalRaftRequest;
-use pintle_raft::{ApplyTicket, ConfChange, Entry, EntryBody, LogIndex, StateRole, StorageApply};
+use pintle_raft::{
+    ApplyTicket, ConfChange, Entry, EntryBody, LogIndex, StateRole, Storage as _, StorageApply,
+};
 use pintle_state::{
     ApplyResult, ConfChangeResult, Effect, EntryId, EntryRequest, LongApplyResult, MemberChange,
     Outcome, Rejected, Reply,
@@ -94,6 +96,11 @@ impl RaftLoop {
     pub(super) fn apply(&mut self, apply: StorageApply<Payload>) -> Result<(), Fatal> {
         let StorageApply { entries, ticket } = apply;
         let indexes = entries.first().zip(entries.last()).map(|it| (it.0.id.index, it.1.id.index));
+        if let Some((_, last)) = indexes {
+            let raft = &self.parts.raft;
+            assert!(last <= raft.status().hard_state.commit, "entry {last} is committed");
+            assert!(last <= raft.storage().last_index(), "entry {last} is queued for the log");
+        }
         self.pending_applies.batches.push_back(ApplyBatch {
             indexes,
             rest: entries.into_iter(),
@@ -315,6 +322,8 @@ impl RaftLoop {
                 // The caller may have gone away.
                 let _ = answer.send(outcome);
             } else {
+                let is_newest = self.held_answers.back().is_none_or(|held| held.index <= index);
+                assert!(is_newest, "held answers are in the order of their entries");
                 self.held_answers.push_back(HeldAnswer { index, sender: answer, outcome });
             }
         }
@@ -411,6 +420,8 @@ impl RaftLoop {
         at: EntryId,
         change: &ConfChange<Payload>,
     ) -> Result<(), Fatal> {
+        let is_synced = self.parts.raft.stable_index() >= Some(LogIndex(at.index));
+        assert!(is_synced, "a change of the members is never applied ahead of the log");
         let [single] = change.changes() else {
             return Err(Fatal::SeveralConfChanges(at.index));
         };

@@ -19,7 +19,7 @@
 
 use std::collections::VecDeque;
 
-use pintle_raft::LogIndex;
+use pintle_raft::{LogIndex, Storage as _};
 
 use super::queue::ResponseSender;
 use super::{AppliedRequest, RaftLoop};
@@ -86,6 +86,8 @@ impl RaftLoop {
     /// Publishes the durable index, and sends the answers that have waited for it.
     pub(super) fn publish_durable_index(&mut self) {
         let durable = self.durable_index();
+        let published = self.context.member_status.durable.read();
+        assert!(durable >= published, "the durable index never falls: {published} to {durable}");
         self.context.member_status.durable.set(durable);
         while let Some(mut held) = self.held_answers.pop_front_if(|held| held.index <= durable) {
             if let Ok(AppliedRequest { timings, .. }) = &mut held.outcome {
@@ -99,6 +101,8 @@ impl RaftLoop {
     /// Waits on this thread until the log on disk has an entry that raft has returned for apply.
     /// Raft does not learn of this sync.
     pub(super) fn sync_log_to(&mut self, index: u64) -> Result<(), Fatal> {
+        let last = self.parts.raft.storage().last_index().0;
+        assert!(index <= last, "entry {index} is appended before it is applied");
         if self.parts.raft.stable_index() < Some(LogIndex(index)) {
             self.queue_append(&[]);
             self.write_now()?;

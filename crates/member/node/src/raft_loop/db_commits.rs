@@ -90,6 +90,7 @@ impl DbCommits {
     }
 
     pub(super) fn on_sealed(&mut self, index: u64, due_snapshot: Option<DueSnapshot>) {
+        assert!(self.waiting_index.is_none(), "at most one sealed buffer waits for the log");
         self.seals += 1;
         self.waiting_index = Some(index);
         self.due_snapshot = due_snapshot;

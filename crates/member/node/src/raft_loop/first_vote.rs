@@ -63,6 +63,7 @@ impl RaftLoop {
         let Some(own) = members.iter().find(|member| member.id == own_id) else { return };
         let held = NodeId::new(candidate).and_then(|id| self.first_vote.held_requests.remove(&id));
         let Some(request) = held.filter(|_| self.has_only_initial_entries()) else { return };
+        assert_eq!(request.from.get(), candidate, "a candidate is cleared only by its own list");
         if own.client_urls.is_empty() {
             self.first_vote.cleared.insert(request.from);
             self.handle_message(request);

@@ -70,6 +70,8 @@ impl RaftLoop {
         };
         let ReceivedSnapshot { mut state, path, answer, .. } = received_snapshot;
         assert_eq!(state.applied().index, index, "the db file was checked when it was received");
+        assert!(index > self.parts.state.applied().index, "a snapshot replaces an older state");
+        assert!(self.pending_applies.is_empty(), "no entry of the old state waits to be applied");
         tracing::info!(
             "current-snapshot-index" = self.parts.snapshots.last_index,
             "current-applied-index" = self.parts.state.applied().index,

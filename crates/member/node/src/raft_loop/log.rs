@@ -82,6 +82,9 @@ impl RaftLoop {
     pub(super) fn append(&mut self, append: StorageAppend<Payload>) -> Result<(), Fatal> {
         let StorageAppend { hard_state, snapshot, entries, must_sync, ticket } = append;
         if let Some(state) = hard_state {
+            let before = self.parts.raft.storage().hard_state();
+            let is_new = (state.term, state.vote) != (before.term, before.vote);
+            assert!(must_sync || !is_new, "a new term or vote is synced");
             self.parts.raft.storage_mut().set_hard_state(state);
             self.unwritten_hard_state = Some(state);
         }
@@ -192,6 +195,7 @@ impl RaftLoop {
     }
 
     fn report_appended(&mut self, count: usize) -> Result<(), Fatal> {
+        assert!(!self.pending_appends.is_syncing(), "no append is reported during its sync");
         let mut durable_index = None;
         for _ in 0..count {
             match self.pending_appends.waiting.pop_front().expect("the appends were counted") {
@@ -272,6 +276,7 @@ impl RaftLoop {
     }
 
     pub(super) fn drop_entries_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
+        debug_assert!(index.0 <= self.durable_index(), "only durable entries leave the memory");
         self.create_raft_snapshot()?;
         Ok(self.parts.raft.storage_mut().compact(index)?)
     }

@@ -79,6 +79,11 @@ impl RaftLoop {
             true => self.parts.raft.propose_fenced(payload),
             false => self.parts.raft.propose(payload),
         };
+        debug_assert_eq!(
+            self.parts.raft.status().hard_state.term.0,
+            term,
+            "a request is pending with the term of its fence"
+        );
         match proposed {
             Ok(()) => {
                 if let Some(answer) = answer {

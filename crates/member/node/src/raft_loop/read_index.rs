@@ -109,6 +109,10 @@ impl PendingReads {
 
     /// Moves all waiting reads into a new round.
     fn start_round(&mut self, number: u64, now: Duration) {
+        debug_assert!(
+            self.rounds.iter().all(|round| round.number != number),
+            "the answer to an earlier round confirms no later reads"
+        );
         let reads = std::mem::take(&mut self.waiting);
         self.rounds.push(ReadIndexRound { number, reads, requested_at: now });
         self.needs_repetition = false;

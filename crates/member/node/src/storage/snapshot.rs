@@ -217,6 +217,7 @@ impl Snapshots {
     /// Ends the saving of a snapshot, which the log has recorded. Returns a job that deletes the
     /// files that it makes obsolete.
     pub(crate) fn finish(&mut self, index: u64) -> PurgeJob {
+        debug_assert!(index >= self.last_index, "the index of the last snapshot never falls");
         self.is_writing = false;
         self.last_index = index;
         tracing::info!("snapshot-index" = index, "saved snapshot to disk");

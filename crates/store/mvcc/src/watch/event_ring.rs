@@ -34,6 +34,7 @@ impl EventRing {
         if self.entries.is_empty() {
             self.first = revision;
         }
+        assert_eq!(revision, self.first + self.entries.len() as i64, "the ring has no gaps");
         self.bytes += size;
         self.entries.push_back((events, size));
         while self.entries.len() > 1
@@ -54,6 +55,7 @@ impl EventRing {
     /// Appends the events of up to `limit` revisions, starting at `revision`, to `out`. Returns the
     /// revision at which to continue.
     pub(super) fn read(&self, revision: i64, limit: usize, out: &mut Vec<EventList>) -> i64 {
+        assert!(revision >= self.first, "a read skips no revision that has left the ring");
         let skip = usize::try_from(revision - self.first).unwrap_or(0).min(self.entries.len());
         let take = limit.min(self.entries.len() - skip);
         out.extend(self.entries.range(skip..skip + take).map(|(events, _)| Arc::clone(events)));

@@ -497,6 +497,7 @@ impl Registry {
         for CatchUpPart { handle, next, events } in parts {
             let Some(entry) = self.entry(handle) else { continue };
             let (watcher, from) = (Arc::clone(&entry.watcher), entry.next);
+            debug_assert!(next >= from, "a watcher gets no revision twice");
             if from < compacted {
                 self.cancel_compacted(handle, &watcher, delivery);
                 continue;

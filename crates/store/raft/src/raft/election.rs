@@ -96,6 +96,8 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     }
 
     fn become_leader(&mut self) -> Result<(), Fatal> {
+        assert_eq!(self.role, StateRole::Candidate, "only an election makes a leader");
+        assert_eq!(self.vote, Some(self.id), "a leader has voted for no other member");
         self.reset(self.term);
         self.leader = Some(self.id);
         self.role = StateRole::Leader;
@@ -128,6 +130,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             // them.
             return Ok(());
         }
+        assert!(pre || term == self.term, "a vote is given in the current term");
         // A repeated vote, a first vote while there is no leader, or a pre-vote for a later term.
         let can_vote = self.vote == Some(from)
             || (self.vote.is_none() && self.leader.is_none())

@@ -94,6 +94,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         entries: Vec<Entry<P>>,
         commit: LogIndex,
     ) -> Result<(), StepError> {
+        assert_eq!(self.role, StateRole::Follower, "a leader never replaces its entries");
         let committed = self.log.committed();
         if prev.index < committed {
             let has_new_entries = prev.index + entries.len() as u64 > committed;

@@ -9,7 +9,7 @@ use crate::read_only::{ReadOnlyOption, ReadRequest, ReadState};
 use crate::storage::Storage;
 use crate::trace::TraceKind;
 use crate::tracker::progress::{Progress, ProgressState};
-use crate::types::{EntryId, LogIndex, NodeId};
+use crate::types::{EntryId, LogIndex, NodeId, StateRole};
 use alloc::vec::Vec;
 
 impl<P: Payload, S: Storage<P>> Raft<P, S> {
@@ -69,6 +69,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     }
 
     pub(super) fn append_entries(&mut self, bodies: impl IntoIterator<Item = EntryBody<P>>) {
+        assert_eq!(self.role, StateRole::Leader, "only a leader creates entries");
         for body in bodies {
             self.trace_append(&body);
             self.log.append(self.term, body);
@@ -134,6 +135,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             return Ok(false);
         }
         let next = progress.next();
+        debug_assert!(progress.matched() < next, "the next entry follows the matching ones");
         let last = self.log.last_index();
         let Some(prev_term) = self.log.term(next.prev())? else {
             // The entry is compacted, so the member needs a snapshot. This includes learners that
@@ -186,6 +188,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     /// Updates the commit index. Returns whether it has changed; the caller then informs the
     /// members.
     pub(super) fn maybe_commit(&mut self) -> Result<bool, Fatal> {
+        assert_eq!(self.role, StateRole::Leader, "only a leader counts acknowledgements");
         let index = self.tracker.committed();
         let moved = self.log.maybe_commit(EntryId { term: self.term, index });
         self.trace(|_| TraceKind::Commit);
@@ -294,6 +297,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     }
 
     fn serve_read(&mut self, request: ReadRequest<P>) {
+        assert_eq!(self.role, StateRole::Leader, "only a leader knows the read index");
         let committed = self.log.committed();
         // A transfer ends the lease: its target may be elected at any moment (openraft #1747).
         let leased =
@@ -368,7 +372,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         &mut self,
         id: NodeId,
     ) -> Option<&mut crate::tracker::progress::Progress> {
-        if self.role != crate::types::StateRole::Leader {
+        if self.role != StateRole::Leader {
             return None;
         }
         self.tracker.peers.get_mut(id)

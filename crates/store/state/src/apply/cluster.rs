@@ -29,6 +29,7 @@ impl State {
         entry: EntryId,
         change: &ConfChange,
     ) -> Result<ConfChangeResult, Error> {
+        assert!(!self.is_applying(), "entries are applied one after the other");
         if !self.is_next(entry) {
             return Ok(ConfChangeResult::AlreadyApplied);
         }

@@ -89,7 +89,8 @@ impl LeaseTable {
     pub(crate) fn remove(&mut self, id: LeaseId) -> Option<Lease> {
         let entry = self.leases.remove(&id)?;
         for key in &entry.keys {
-            self.attached.remove(key);
+            let attached_to = self.attached.remove(key);
+            debug_assert_eq!(attached_to, Some(id), "both maps have the same attachments");
         }
         Some(entry.lease)
     }
@@ -118,7 +119,8 @@ impl LeaseTable {
         // Copied because the caller's bytes may be a slice of a much larger buffer.
         let key = Bytes::copy_from_slice(key);
         entry.keys.insert(key.clone());
-        self.attached.insert(key, id);
+        let previous = self.attached.insert(key, id);
+        debug_assert_eq!(previous, None, "a key is attached to one lease");
         true
     }
 

@@ -112,6 +112,8 @@ impl State {
 
     /// Returns what [`State::apply`] would have returned for the request.
     pub fn end_long_apply(&mut self, done: LongApplyResult) -> Result<ApplyResult, Error> {
+        assert!(self.is_applying, "a long apply ends once, in the state in which it began");
+        assert!(done.entry.index > self.applied.index, "no entry overtakes a long apply");
         let result = done.result?;
         (self.applied, self.is_applying) = (done.entry, false);
         Ok(result)
