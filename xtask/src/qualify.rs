@@ -1,24 +1,31 @@
 //! `cargo xtask qualify`: runs the long checks of `qualify/checks.txt`, one after the other.
 //!
-//! A run leaves out the checks that the same sources have passed, in any clone. The report also
-//! lists failed and interrupted attempts, so that repeating a check hides nothing.
+//! A run leaves out the checks that have passed, in any clone, with the same shipped sources and
+//! the same definition. It also leaves out those whose log of a failure is still in the repository,
+//! because a lucky second run could hide a lost write.
 
 mod report;
 mod sources;
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 
-use self::report::{FAILED, PASSED, Report};
+use self::report::{FAILED, PASSED, Report, Row};
 use crate::test::TestProcess;
 
 const CHECKS: &str = include_str!("qualify/checks.txt");
 const REPORT: &str = "testing/qualification.md";
+/// The directory for the log of each failure whose cause is not known yet.
+const FAILURES: &str = "testing/qualification";
+/// The size of the end of a log that is kept, before its compression.
+const KEPT_LOG_BYTES: usize = 16 << 20;
 /// The check that installs the tools and builds the program for the others. Each run begins with
 /// it, because a work tree can have the program on a machine that lacks the tools.
 const INSTALL: &str = "install";
@@ -30,10 +37,34 @@ pub(crate) fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     Qualification::new(root, CHECKS)?.run(names)
 }
 
+/// A paragraph of `checks.txt`.
+#[derive(Clone, Copy)]
+struct Check<'a> {
+    name: &'a str,
+    /// Git's patterns for the files that belong to its definition.
+    patterns: &'a str,
+    script: &'a str,
+}
+
+impl<'a> Check<'a> {
+    fn parse_all(text: &'a str) -> Vec<Self> {
+        let parse = |paragraph: &'a str| {
+            let (head, script) = paragraph.split_once('\n')?;
+            let (name, patterns) = head.split_once(": ")?;
+            Some(Self { name, patterns, script: script.trim_end() })
+        };
+        let paragraphs = text.split("\n\n").filter(|paragraph| !paragraph.starts_with('#'));
+        paragraphs.map(|it| parse(it).expect("a check has a name, files and a script")).collect()
+    }
+
+    fn inputs(&self, root: &Path) -> anyhow::Result<String> {
+        sources::of_check(root, self.script, self.patterns)
+    }
+}
+
 struct Qualification<'a> {
     root: &'a Path,
-    names: Vec<&'a str>,
-    scripts: Vec<&'a str>,
+    checks: Vec<Check<'a>>,
     time_limit: Duration,
     report: Report,
     /// The directory for the logs and the program.
@@ -44,75 +75,91 @@ struct Qualification<'a> {
 
 impl<'a> Qualification<'a> {
     fn new(root: &'a Path, checks: &'a str) -> anyhow::Result<Self> {
-        let checks = checks.split("\n\n").filter(|paragraph| !paragraph.starts_with('#'));
-        let (names, scripts): (Vec<_>, _) =
-            checks.map(|check| check.split_once(":\n").expect("a check has a name")).unzip();
-        let sources = sources::hash(root)?;
+        let (checks, sources) = (Check::parse_all(checks), sources::shipped(root)?);
         let dir = root.join("target/qualify").join(&sources);
         fs::create_dir_all(&dir)?;
         let lock = fs::File::create(dir.with_file_name("lock"))?;
         lock.try_lock().context("another qualification runs in this work tree")?;
         let earlier = read_report(root).with_context(|| format!("reading {REPORT}"))?;
-        let report = Report::resume(earlier, sources, &names);
-        Ok(Self { root, names, scripts, time_limit: TIME_LIMIT, report, dir, _lock: lock })
+        let inputs = checks.iter().map(|check| Ok((check.name, check.inputs(root)?)));
+        let report = Report::resume(earlier, sources, &inputs.collect::<anyhow::Result<Vec<_>>>()?);
+        Ok(Self { root, checks, time_limit: TIME_LIMIT, report, dir, _lock: lock })
     }
 
     fn run(mut self, wanted: &[String]) -> anyhow::Result<()> {
         for name in wanted {
-            self.script(name)?;
+            self.check(name)?;
         }
-        let mut due = self.report.open_checks.clone();
+        let mut due = self.report.open_checks();
         due.retain(|name| wanted.is_empty() || wanted.contains(name));
-        // A lucky second run could hide a lost write. Only a failed download deserves one.
-        for name in due.extract_if(.., |name| name != INSTALL && self.report.has_failed(name)) {
-            eprintln!("== {name}: has failed, and runs again once the sources have changed");
+        for name in due.extract_if(.., |name| self.failure_log(name).exists()) {
+            eprintln!("== {name}: has failed. Mend the cause, and delete {FAILURES}/{name}.log.gz");
         }
         if !due.is_empty() && self.run_check(INSTALL)? {
             for name in due.iter().filter(|name| *name != INSTALL) {
                 self.run_check(name)?;
             }
         }
-        eprintln!("\n{}\nCommit {REPORT} to keep these results.", self.report);
-        let open = &self.report.open_checks;
+        self.save_report()?;
+        eprintln!("\n{}\nCommit {FAILURES}* to keep these results.", self.report);
+        let open = self.report.open_checks();
         ensure!(open.is_empty(), "these sources have not passed: {}", open.join(", "));
         Ok(())
     }
 
-    fn script(&self, name: &str) -> anyhow::Result<&'a str> {
-        let known = &self.names;
-        let index = known.iter().position(|it| *it == name);
-        let index =
-            index.with_context(|| format!("unknown check {name}: choose from {known:?}"))?;
-        Ok(self.scripts[index])
+    fn check(&self, name: &str) -> anyhow::Result<Check<'a>> {
+        let known = Vec::from_iter(self.checks.iter().map(|check| check.name));
+        let check = self.checks.iter().copied().find(|check| check.name == name);
+        check.with_context(|| format!("unknown check {name}: choose from {known:?}"))
+    }
+
+    fn failure_log(&self, name: &str) -> PathBuf {
+        self.root.join(FAILURES).join(format!("{name}.log.gz"))
     }
 
     /// Runs a check and records its result. Returns whether it has passed.
     fn run_check(&mut self, name: &str) -> anyhow::Result<bool> {
-        let script = self.script(name)?;
-        self.report.add(name, "interrupted", "");
+        let check = self.check(name)?;
+        let mut row =
+            Row { check: name.into(), inputs: check.inputs(self.root)?, ..Row::default() };
+        self.report.set(Row { result: "interrupted".into(), ..row.clone() });
         self.save_report()?;
-        let log = self.dir.join(format!("{}-{name}.log", self.report.rows.len()));
+        let log = self.dir.join(format!("{name}.log"));
         eprintln!("== {name}: its output is in {}", log.display());
-        let ended = TestProcess::start(self.command(script), log, self.time_limit)?.wait()?;
-        let has_same_sources = sources::hash(self.root).is_ok_and(|it| it == self.report.sources);
+        let ended = TestProcess::start(self.command(check.script), log, self.time_limit)?.wait()?;
+        let has_same_sources = check.inputs(self.root).is_ok_and(|it| it == row.inputs)
+            && sources::shipped(self.root)? == self.report.sources;
         // `cargo test` also succeeds if no test has the given name.
-        let has_no_test = script.contains("cargo test") && ended.output.contains("ok. 0 passed");
-        let result = match ended.status {
+        let has_no_test =
+            check.script.contains("cargo test") && ended.output.contains("ok. 0 passed");
+        row.result = match ended.status {
             None => format!("{FAILED}: out of time"),
             Some(status) if !status.success() => FAILED.to_owned(),
             Some(_) if has_no_test => format!("{FAILED}: no test ran"),
             Some(_) if !has_same_sources => "the sources have changed".to_owned(),
             Some(_) => PASSED.to_owned(),
         };
-        self.report.rows.pop();
-        self.report.add(name, &result, &ended.duration.as_secs().div_ceil(60).to_string());
-        for (part, result) in ended.output.lines().filter_map(remark) {
-            self.report.add(&format!("{name}: {part}"), result, "");
+        // Only a failed download deserves a second run.
+        if row.result.starts_with(FAILED) && name != INSTALL {
+            self.keep_log(name, &ended.output).context("keeping the log of the failure")?;
         }
+        row.minutes = ended.duration.as_secs().div_ceil(60).to_string();
+        row.remarks = Vec::from_iter(ended.output.lines().filter_map(remark)).join("; ");
+        eprintln!("== {name}: {}", row.result);
+        let has_passed = row.result == PASSED;
+        self.report.set(row);
         self.save_report()?;
-        eprintln!("== {name}: {result}");
         ensure!(has_same_sources, "the sources have changed during {name}: see `git status`");
-        Ok(result == PASSED)
+        Ok(has_passed)
+    }
+
+    fn keep_log(&self, name: &str, output: &str) -> std::io::Result<()> {
+        let output = output.replace(&*self.root.to_string_lossy(), ".");
+        fs::create_dir_all(self.root.join(FAILURES))?;
+        let mut file =
+            GzEncoder::new(fs::File::create(self.failure_log(name))?, Compression::best());
+        file.write_all(&output.as_bytes()[output.len().saturating_sub(KEPT_LOG_BYTES)..])?;
+        file.try_finish()
     }
 
     fn command(&self, script: &str) -> Command {
@@ -148,148 +195,18 @@ fn read_report(root: &Path) -> anyhow::Result<Option<Report>> {
     }
 }
 
-/// Returns a part of a check and its result, if a line of the log deserves a row in the report: a
-/// skipped step of CI, tests that lack a prerequisite, or a line `summary: PART: RESULT`.
-fn remark(line: &str) -> Option<(String, &str)> {
-    if let Some(summary) = line.strip_prefix("summary: ") {
-        return summary.split_once(": ").map(|(part, result)| (part.to_owned(), result));
-    }
-    let skipped = match Vec::from_iter(line.split_whitespace())[..] {
-        ["==", step, "skipped", ..] => step.to_owned(),
+/// Returns the remark for the report, if a line of the log deserves one: a skipped step of CI,
+/// tests that lack a prerequisite, or a line `summary: REMARK`.
+fn remark(line: &str) -> Option<String> {
+    match Vec::from_iter(line.split_whitespace())[..] {
+        ["summary:", ref words @ ..] => Some(words.join(" ")),
+        ["==", step, "skipped", ..] => Some(format!("{step} skipped")),
         [count, "skipped,", "missing:", ref what @ ..] => {
-            format!("{count} without {}", what.join(" ").trim_end_matches(':'))
+            Some(format!("{count} skipped without {}", what.join(" ").trim_end_matches(':')))
         }
-        _ => return None,
-    };
-    Some((skipped, "skipped"))
+        _ => None,
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use pintle_testkit::TempDir;
-
-    use super::*;
-    use crate::command::run_command;
-
-    /// Runs a script, and commits its changes.
-    fn commit(root: &Path, script: &str) {
-        let identity = "-c user.name=test -c user.email=test@example.com";
-        let script = format!("{script} && git add . && git {identity} commit -qm change");
-        run_command(Command::new("sh").args(["-c", &script]).current_dir(root)).unwrap();
-    }
-
-    fn repository() -> TempDir {
-        let dir = TempDir::new("qualify");
-        pintle_testkit::in_path("git");
-        commit(dir.path(), "git init -q && mkdir testing docs && echo target >.gitignore");
-        dir
-    }
-
-    /// Returns the rows of the report as `| CHECK | RESULT |`, among its other lines.
-    fn report(root: &Path) -> String {
-        let without_sources = |line: &str| match Vec::from_iter(line.split('|'))[..] {
-            [_, check, _, result, ..] => format!("|{check}|{result}|\n"),
-            _ => format!("{line}\n"),
-        };
-        fs::read_to_string(root.join(REPORT)).unwrap().lines().map(without_sources).collect()
-    }
-
-    #[test]
-    #[ignore = "needs git"]
-    fn a_fresh_clone_continues_and_its_report_hides_nothing() {
-        let (first, clone) = (repository(), TempDir::new("qualify-clone"));
-        let checks = "install:\ninstall -D /dev/null $PINTLE_BIN\n\n\
-                      early:\necho '2 skipped, missing: IPv6:'; echo 'summary: x: accepted'\n\n\
-                      ci:\ntest -e $PINTLE_BIN";
-        let run = |dir: &TempDir, names| Qualification::new(dir.path(), checks)?.run(names);
-        let early = ["early".to_owned()];
-        assert!(run(&first, &early).is_err());
-        assert!(report(first.path()).contains("Checks left: ci\n"));
-        commit(first.path(), "true");
-        commit(clone.path(), &format!("git clone -q {:?} . && touch README.md", first.path()));
-        run(&clone, &[]).unwrap();
-        for (row, count) in [
-            ("| install | passed |", 2),
-            ("| early | passed |", 1),
-            ("| early: 2 without IPv6 | skipped |", 1),
-            ("| early: x | accepted |", 1),
-            ("| ci | passed |", 1),
-        ] {
-            assert_eq!(report(clone.path()).matches(row).count(), count, "{row}");
-        }
-    }
-
-    #[test]
-    #[ignore = "needs git"]
-    fn a_failed_check_waits_for_other_sources_but_the_installation_does_not() {
-        let dir = repository();
-        let checks = "install:\ntest -e online.md\n\nci:\ntest -e lucky.md";
-        let passes = || Qualification::new(dir.path(), checks).unwrap().run(&[]).is_ok();
-        for file in ["online.md", "lucky.md", "fix.rs"] {
-            assert!(!passes(), "before {file}");
-            commit(dir.path(), &format!("touch {file}"));
-        }
-        assert!(passes());
-        for row in ["| install | FAILED |", "| ci | FAILED |", "| ci | passed |"] {
-            assert_eq!(report(dir.path()).matches(row).count(), 1, "{row}");
-        }
-    }
-
-    #[test]
-    #[ignore = "needs git"]
-    fn a_later_run_in_the_same_work_tree_installs_lost_tools_again() {
-        let dir = repository();
-        let checks = "install:\ninstall -D /dev/null $PINTLE_BIN; touch target/tool\n\n\
-                      early:\nrm target/tool\n\nlate:\ntest -e target/tool";
-        let run = |names| Qualification::new(dir.path(), checks)?.run(names);
-        let early = ["early".to_owned()];
-        assert!(run(&early).is_err());
-        run(&[]).unwrap();
-    }
-
-    #[test]
-    #[ignore = "needs git"]
-    fn all_files_but_the_documents_are_sources() {
-        let dir = repository();
-        for (change, is_source) in [
-            ("touch README.md && cd docs && touch a.md a.png && cd ..", false),
-            ("touch docs/example.py", true),
-            ("echo pass >docs/example.py", true),
-            ("chmod +x docs/example.py", true),
-        ] {
-            let before = sources::hash(dir.path()).unwrap();
-            commit(dir.path(), change);
-            assert_eq!(sources::hash(dir.path()).unwrap() != before, is_source, "{change}");
-        }
-    }
-
-    #[test]
-    #[ignore = "needs git"]
-    fn a_check_does_not_pass_without_tests_out_of_time_or_with_changed_sources() {
-        for (check, time_limit, result) in [
-            ("install:\necho cargo test: ok. 0 passed", TIME_LIMIT, "| FAILED: no test ran |"),
-            ("install:\nsleep 1000", Duration::ZERO, "| FAILED: out of time |"),
-            ("install:\ntouch new.rs", TIME_LIMIT, "| the sources have changed |"),
-            ("install:\ntouch kept.txt; false", TIME_LIMIT, "| FAILED |"),
-        ] {
-            let dir = repository();
-            let qualification = Qualification::new(dir.path(), check).unwrap();
-            assert!(Qualification::new(dir.path(), check).is_err());
-            assert!(Qualification { time_limit, ..qualification }.run(&[]).is_err());
-            let report = report(dir.path());
-            assert!(report.contains(result) && report.contains("left: install"), "{report}");
-        }
-    }
-
-    #[test]
-    #[ignore = "needs git"]
-    fn the_checks_and_the_report_of_this_repository_can_be_read() {
-        let dir = repository();
-        let qualification = Qualification::new(dir.path(), CHECKS).unwrap();
-        assert!(qualification.names.contains(&"soak"));
-        for script in qualification.scripts {
-            run_command(Command::new("bash").args(["-nc", script])).unwrap();
-        }
-        assert!(read_report(&crate::repository_root().unwrap()).unwrap().is_some());
-    }
-}
+mod tests;

@@ -28,7 +28,8 @@ const FILES: [(&str, &str); 3] = [
     ("packaging/helm/pintle/files/dashboard.json", "share/pintle/monitoring/dashboard.json"),
 ];
 /// The files that running the examples of the manual leaves behind. They are not copied.
-const BUILD_OUTPUT: [&str; 4] = ["target", "venv", "__pycache__", "Cargo.lock"];
+const BUILD_OUTPUT: [&str; 6] =
+    ["target", "venv", "__pycache__", ".pytest_cache", "node_modules", "Cargo.lock"];
 /// Files and directories for `share/doc/pintle`. They keep their paths, so that links work.
 const DOCUMENTS: [&str; 9] = [
     "LICENSE",
