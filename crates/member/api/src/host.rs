@@ -29,6 +29,8 @@ pub trait Host: Sized + Send + Sync + 'static {
     fn keepalive(&self) -> Keepalive;
     /// Returns the signal that is set when the server stops.
     fn stop(&self) -> &watch::Sender<bool>;
+    /// Handles the panic of a task that has unwound, and may have poisoned locks that others need.
+    fn fail_after_panic(&self, _message: String) {}
     /// Returns a receiver of whether clients must wait for the end of the start; `None` for never.
     fn holds_clients(&self) -> Option<watch::Receiver<bool>> {
         None

@@ -190,7 +190,11 @@ async fn run_worker<H: Host>(
             Some(task) = tasks.recv() => {
                 start_task(&host, &mut running, &mut addresses, task, &stopped);
             }
-            Some(_) = running.join_next(), if !running.is_empty() => {}
+            Some(ended) = running.join_next(), if !running.is_empty() => {
+                if let Err(error) = ended && error.is_panic() {
+                    host.fail_after_panic(error.to_string());
+                }
+            }
         }
     }
     let all_tasks = async { while running.join_next().await.is_some() {} };

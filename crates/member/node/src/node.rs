@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use crate::context::Context;
 use crate::driver::Driver;
 use crate::{
-    Auth, Error, Leases, Maintenance, Membership, PeerEvents, Reads, Status, V2, Versions,
+    Auth, Error, Fatal, Leases, Maintenance, Membership, PeerEvents, Reads, Status, V2, Versions,
 };
 
 /// A handle to a member. Clones refer to the same member.
@@ -148,6 +148,11 @@ impl Node {
     /// Returns the registry of the metrics of this member.
     pub fn metrics_registry(&self) -> &prometheus::Registry {
         &self.context.metrics.registry
+    }
+
+    /// Stops the member, because a task that works for it has panicked with this message.
+    pub fn fail_after_panic(&self, message: String) {
+        self.context.fail(Fatal::Panic(message));
     }
 
     /// Returns the hub of the watchers.

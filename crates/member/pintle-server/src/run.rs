@@ -221,8 +221,11 @@ fn stop_node(
     end: Result<End, Error>,
     mut healer: Option<&mut Healer>,
 ) -> Result<End, Error> {
-    healer.iter_mut().for_each(|healer| healer.remember_members(running.node()));
     let failure = running.failure();
+    // A panic may have poisoned the lock of the members.
+    if !matches!(failure.borrow().as_deref(), Some(pintle_node::Fatal::Panic(_))) {
+        healer.iter_mut().for_each(|healer| healer.remember_members(running.node()));
+    }
     let stopped = running.stop();
     let failure = failure.borrow().clone();
     match (end, failure) {

@@ -11,6 +11,7 @@ use pintle_env::{Clock as _, RealClock};
 use pintle_server::{Config, Error, Member, StopReason};
 use pintle_testkit::{TempDir, free_port};
 use serde_json::Value;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 /// Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -95,6 +96,27 @@ fn a_member_advertises_the_ports_that_the_system_has_chosen() {
         assert_eq!(listed["peerURLs"], Value::from(member.peer_urls()));
         assert!(http(&member.peer_urls()[0], "GET /version", "").contains("etcdserver"));
     }
+}
+
+/// Panics when a call with the key `planted` is logged.
+struct PanickingLog;
+
+impl<S: tracing::Subscriber> Layer<S> for PanickingLog {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        assert!(!format!("{event:?}").contains("planted"), "the log is broken");
+    }
+}
+
+#[test]
+fn a_panic_during_a_call_stops_the_member() {
+    let subscriber = tracing_subscriber::registry().with(PanickingLog);
+    tracing::subscriber::set_global_default(subscriber).unwrap();
+    let dir = TempDir::new("embedded");
+    let member = start(Config::for_tests(dir.path()));
+    let _call = send(&member.client_urls()[0], "POST /v3/kv/range", r#"{"key":"cGxhbnRlZA=="}"#);
+    wait_until("the member stops", || member.blocking_ready(TIMEOUT).is_err());
+    let StopReason::Failed(error) = member.blocking_stop() else { panic!("it has not failed") };
+    assert!(error.to_string().contains("the log is broken"), "{error}");
 }
 
 #[tokio::test]

@@ -215,6 +215,10 @@ impl Host for Services {
         &self.table
     }
 
+    fn fail_after_panic(&self, message: String) {
+        self.node.fail_after_panic(message);
+    }
+
     fn message_bytes(&self) -> usize {
         self.limits.message_bytes()
     }
