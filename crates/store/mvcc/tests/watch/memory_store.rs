@@ -47,9 +47,10 @@ struct MemoryHistory {
 }
 
 /// A store that keeps all events and implements [`History`].
-#[derive(Debug)]
 pub(crate) struct MemoryStore {
     history: Mutex<MemoryHistory>,
+    /// A transaction that is applied, and published on this hub, at the start of the next lookup.
+    txn_at_lookup: Mutex<Option<(Vec<Op>, Hub)>>,
 }
 
 impl MemoryStore {
@@ -63,7 +64,7 @@ impl MemoryStore {
             index_limit: 0,
             compact_at_read: None,
         };
-        Self { history: Mutex::new(history) }
+        Self { history: Mutex::new(history), txn_at_lookup: Mutex::default() }
     }
 
     /// Applies a transaction. Returns its revision and events.
@@ -100,6 +101,10 @@ impl MemoryStore {
 
     pub(crate) fn compact_at_next_read(&self, revision: i64) {
         self.history.lock().unwrap().compact_at_read = Some(revision);
+    }
+
+    pub(crate) fn publish_at_next_lookup(&self, ops: Vec<Op>, hub: Hub) {
+        *self.txn_at_lookup.lock().unwrap() = Some((ops, hub));
     }
 
     /// Enables `history_of_range` for up to `limit` changes.
@@ -181,6 +186,10 @@ impl History for MemoryStore {
         from: i64,
         _: usize,
     ) -> Result<Option<KeyChanges>, HistoryError> {
+        if let Some((ops, hub)) = self.txn_at_lookup.lock().unwrap().take() {
+            let (revision, events) = self.apply(&ops, PrevKvMode::InHistory);
+            hub.publish(revision, events);
+        }
         let history = self.history.lock().unwrap();
         if from <= history.compacted || history.index_limit == 0 {
             return if from < history.compacted { Err(HistoryError::Compacted) } else { Ok(None) };

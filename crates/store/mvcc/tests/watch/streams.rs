@@ -11,8 +11,8 @@ use pintle_mvcc::{
 };
 
 use crate::memory_store::{
-    PrevKvMode, TestHub, WakeCounter, count_events, format_batch, next_batch, step_history_reader,
-    take_batches, take_lines, watch_key, watch_range,
+    PrevKvMode, TestHub, WakeCounter, count_events, format_batch, next_batch, op,
+    step_history_reader, take_batches, take_lines, watch_key, watch_range,
 };
 
 fn test_hub() -> TestHub {
@@ -84,6 +84,19 @@ fn a_past_start_revision_is_replayed_first() {
     );
     test.txn("a=9");
     assert_eq!(take_lines(&mut stream), ["0 @5: a=9@5"]);
+}
+
+#[test]
+fn a_revision_that_is_too_large_for_the_ring_may_arrive_during_a_step_of_the_history_reader() {
+    let test = TestHub::new(WatchOptions { ring_bytes: 1, ..WatchOptions::default() });
+    test.store.enable_index(10);
+    test.puts("a", 3);
+    let mut stream = test.hub.open_stream();
+    stream.create(WatchCreate { prev_kv: true, ..watch_key("a") }).unwrap();
+    stream.create(WatchCreate { start_revision: 2, ..watch_key("b") }).unwrap();
+    let others = (0..20_000).map(|number| op(&format!("{number}=")));
+    test.store.publish_at_next_lookup(others.chain([op("a=9")]).collect(), stream.hub());
+    assert_eq!(take_lines(&mut stream), ["0 @5: a=9@5<a=2@4"]);
 }
 
 #[test]
