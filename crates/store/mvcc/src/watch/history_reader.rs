@@ -198,6 +198,10 @@ impl HistoryReader {
             return true;
         }
         let from = if self.oldest_first { oldest } else { newest };
+        if from > self.published {
+            // The revision has arrived during this step. The next one knows it.
+            return true;
+        }
         self.oldest_first = !self.oldest_first;
         let chunk = self.read(hub, from);
         // After a snapshot, the ring has events whose previous values are not in the old store.
