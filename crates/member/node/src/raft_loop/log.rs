@@ -340,15 +340,17 @@ impl RaftLoop {
     /// Seals the buffer of the backend, so that it can be committed. Returns whether there was
     /// anything to seal.
     pub(super) fn seal(&mut self) -> bool {
+        // This is read first. A commit that ends after a refused seal has not taken the new
+        // changes.
+        let is_idle = !self.parts.state.is_applying()
+            && self.db_commits.are_done(&self.parts.state.views().backend);
         let sealed = self.parts.state.seal();
         if sealed {
             self.pending_applies.unsealed_bytes = 0;
             let due_snapshot = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
             self.db_commits.on_sealed(self.parts.state.applied().index, due_snapshot);
             self.prepare_outgoing_snapshots();
-        } else if !self.parts.state.is_applying()
-            && self.db_commits.are_done(&self.parts.state.views().backend)
-        {
+        } else if is_idle {
             // Nothing was written since the last commit: the db file is complete.
             if self.snapshot_needs_commit() {
                 let due_snapshot = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
