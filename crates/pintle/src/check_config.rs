@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use pintle_config::MemberConfig;
-use pintle_config::check::check;
+use pintle_config::check::{Warning, check};
 use pintle_config::log_options;
 use pintle_config::options::command_line::{Parsed, parse, unexpected_argument};
 use pintle_config::options::environment::Notice;
@@ -49,21 +49,24 @@ pub(crate) fn run(
         old_flags,
         variables,
     ));
-    let warnings = check(&sources.settings).warnings.into_iter().map(|warning| {
-        let value = warning.field.map(|(_, value)| format!(": {value}")).unwrap_or_default();
-        (format!("{}{value}", warning.message), warning.is_harmless)
-    });
+    let (harmless, warnings): (Vec<_>, Vec<_>) =
+        check(&sources.settings).warnings.into_iter().partition(|warning| warning.is_harmless);
     let quoted_values = sources.notices.iter().filter_map(|notice| match notice {
         Notice::QuotedValue { name, value } => {
             Some(format!("{QUOTED_VALUE}: {name}={:?}", loggable(name, value)))
         }
         _ => None,
     });
-    let harmful = |text| (text, false);
-    let warnings = quoted_values.map(harmful).chain(warnings);
-    let warnings = warnings.chain(certificate_warnings.into_iter().map(harmful));
-    print(&sources.settings, ignored, warnings.collect(), &problems);
+    let warnings =
+        quoted_values.chain(warnings.into_iter().map(text_of)).chain(certificate_warnings);
+    let notes = harmless.into_iter().map(text_of).collect();
+    print(&sources.settings, [ignored, warnings.collect(), notes], &problems);
     if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn text_of(warning: Warning) -> String {
+    let value = warning.field.map(|(_, value)| format!(": {value}")).unwrap_or_default();
+    format!("{}{value}", warning.message)
 }
 
 fn shown_options() -> impl Iterator<Item = &'static OptionRow> {
@@ -72,8 +75,7 @@ fn shown_options() -> impl Iterator<Item = &'static OptionRow> {
 
 fn print_text(
     settings: &Settings,
-    ignored: Vec<String>,
-    warnings: Vec<(String, bool)>,
+    [ignored, warnings, notes]: [Vec<String>; 3],
     problems: &[Finding],
 ) {
     let mut text = String::new();
@@ -86,7 +88,7 @@ fn print_text(
         }
     }
     push_section(&mut text, "Ignored", ignored);
-    push_section(&mut text, "Warnings", warnings.into_iter().map(|(text, _)| text).collect());
+    push_section(&mut text, "Warnings", [warnings, notes].concat());
     print(&text);
     for problem in problems {
         eprintln!("{problem}");
@@ -95,8 +97,7 @@ fn print_text(
 
 fn print_json(
     settings: &Settings,
-    ignored: Vec<String>,
-    warnings: Vec<(String, bool)>,
+    [ignored, warnings, notes]: [Vec<String>; 3],
     problems: &[Finding],
 ) {
     let values =
@@ -106,11 +107,11 @@ fn print_json(
         json!({ "text": text, "advice": problem.advice, "unknown_flag": problem.unknown_flag })
     });
     let (values, problems) = (Map::from_iter(values), Vec::from_iter(problems));
-    let warnings = warnings.iter().map(|(text, it)| json!({ "text": text, "is_harmless": it }));
     let report = json!({
         "settings": values,
         "ignored": ignored,
-        "warnings": Vec::from_iter(warnings),
+        "warnings": warnings,
+        "notes": notes,
         "problems": problems,
     });
     print(&format!("{report}\n"));

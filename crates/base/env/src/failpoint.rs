@@ -14,9 +14,9 @@ pub use enabled::{InvalidTerms, configure_failpoint, failpoint, failpoints};
 mod enabled {
     use std::collections::BTreeMap;
     use std::sync::{Mutex, MutexGuard};
+    use std::time::Duration;
 
     use crate::Unpoisoned as _;
-    use std::time::Duration;
 
     static ACTIVE: Mutex<BTreeMap<String, ActiveFailpoint>> = Mutex::new(BTreeMap::new());
 

@@ -127,7 +127,7 @@ impl Visit for Visitor {
         if field.name() == "message" {
             self.message = text;
         } else if let Ok(items) = serde_json::from_str::<Vec<String>>(&text) {
-            self.fields.list(field.name(), items);
+            self.fields.raw(field.name(), &pintle_goformat::json_list(items));
         } else {
             self.fields.text(field.name(), &text);
         }

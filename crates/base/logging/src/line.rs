@@ -36,18 +36,6 @@ impl Fields {
         self.json.push_str(json);
     }
 
-    pub(crate) fn list<T: AsRef<str>>(&mut self, key: &str, values: impl IntoIterator<Item = T>) {
-        self.key(key);
-        self.json.push('[');
-        for (at, value) in values.into_iter().enumerate() {
-            if at > 0 {
-                self.json.push(',');
-            }
-            push_json_string(&mut self.json, value.as_ref());
-        }
-        self.json.push(']');
-    }
-
     fn key(&mut self, key: &str) {
         if !self.json.is_empty() {
             self.json.push(',');

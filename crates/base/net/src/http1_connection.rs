@@ -80,3 +80,26 @@ async fn within<T>(limit: Duration, work: impl Future<Output = hyper::Result<T>>
     };
     result.map_err(io::Error::other)
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::UnixStream;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_without_a_response_times_out_and_is_sent_once() {
+        let (client, mut server) = UnixStream::pair().unwrap();
+        let (url, limit) = (Url::parse("http://far.test:1").unwrap(), Duration::from_secs(60));
+        let stream = Stream::Unix(client);
+        let mut connection = Http1Connection::over(stream, Dialer::default(), url).await.unwrap();
+        let request = Request::put("/k").body("v".to_owned()).unwrap();
+        let error = connection.send(request, limit, limit).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        drop(connection);
+        let mut sent = String::new();
+        server.read_to_string(&mut sent).await.unwrap();
+        assert_eq!(sent, "PUT /k HTTP/1.1\r\nhost: far.test:1\r\ncontent-length: 1\r\n\r\nv");
+    }
+}

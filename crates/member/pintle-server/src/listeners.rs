@@ -55,15 +55,15 @@ impl MemberListeners {
     /// fails before it touches any data.
     pub(crate) fn bind(config: &MemberConfig) -> Result<MemberListeners, anyhow::Error> {
         let mut listen = config.listen.clone();
-        let urls = url_strings(&listen.peer);
-        tracing::info!("listen-peer-urls" = %json_list(&urls), "configuring peer listeners");
+        let urls = json_list(&listen.peer);
+        tracing::info!("listen-peer-urls" = %urls, "configuring peer listeners");
         let peer_tls = certificates::listener_tls_info(config, TlsSide::Peer)?;
         let bound = bind_peers(&mut listen, &peer_tls);
         let peer = bound.inspect_err(|error| {
             tracing::error!(%error, "creating peer listener failed");
         })?;
-        let urls = url_strings(&listen.client);
-        tracing::info!("listen-client-urls" = %json_list(&urls), "configuring client listeners");
+        let urls = json_list(&listen.client);
+        tracing::info!("listen-client-urls" = %urls, "configuring client listeners");
         let client_tls = certificates::listener_tls_info(config, TlsSide::Client)?;
         let client = bind_clients(&mut listen, &client_tls)?;
         let metrics = bind_metrics(&mut listen, &client_tls)?;

@@ -11,7 +11,7 @@ use crate::error::StopReason;
 use crate::error::as_kind;
 use crate::failure_log::{bootstrap_error, log_discovery_failure, log_start_failure};
 use crate::healing::Healer;
-use crate::listeners::{self, MemberListeners};
+use crate::listeners::MemberListeners;
 use crate::quota_file::QuotaFile;
 use crate::{Error, data_dir, mlock, startup_log};
 
@@ -208,15 +208,15 @@ fn log_local_address(config: &MemberConfig) {
     if !config.feature_gates.enabled(pintle_config::SET_MEMBER_LOCAL_ADDRESS) {
         return;
     }
-    let urls = || listeners::url_strings(&config.advertise.peer);
+    let urls = json_list(&config.advertise.peer);
     tracing::info!(
-        "advertise-peer-urls" = %json_list(urls()),
+        "advertise-peer-urls" = %urls,
         "searching for a suitable member local address in AdvertisePeerURLs"
     );
     match config.member_local_address() {
         Some(address) => tracing::info!(LocalAddr = %address, "setting member local address"),
         None => tracing::warn!(
-            "advertise-peer-urls" = %json_list(urls()),
+            "advertise-peer-urls" = %urls,
             "unable to set a member local address due to lack of suitable local addresses"
         ),
     }

@@ -114,8 +114,7 @@ fn a_panic_during_a_call_stops_the_member() {
     let dir = TempDir::new("embedded");
     let member = start(Config::for_tests(dir.path()));
     let _call = send(&member.client_urls()[0], "POST /v3/kv/range", r#"{"key":"cGxhbnRlZA=="}"#);
-    wait_until("the member stops", || member.blocking_ready(TIMEOUT).is_err());
-    let StopReason::Failed(error) = member.blocking_stop() else { panic!("it has not failed") };
+    let Some(StopReason::Failed(error)) = member.blocking_stopped(TIMEOUT) else { panic!() };
     assert!(error.to_string().contains("the log is broken"), "{error}");
 }
 

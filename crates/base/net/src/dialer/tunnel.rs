@@ -50,11 +50,11 @@ pub(super) async fn open_by_socks5(
 ) -> io::Result<()> {
     let server = (host, port);
     let opened = match &proxy.credentials {
-        Some((name, password)) => {
+        Some((name, password)) if !password.is_empty() => {
             let [name, password] = [name, password].map(|it| String::from_utf8_lossy(it));
             Socks5Stream::connect_with_password_and_socket(stream, server, &name, &password).await
         }
-        None => Socks5Stream::connect_with_socket(stream, server).await,
+        _ => Socks5Stream::connect_with_socket(stream, server).await,
     };
     opened.map(drop).map_err(io::Error::other)
 }

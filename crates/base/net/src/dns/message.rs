@@ -38,7 +38,7 @@ impl Query {
 
     /// Parses the response to this query. Returns `None` for malformed and other messages.
     pub(super) fn parse_response(&self, bytes: &[u8]) -> Option<Response> {
-        // A truncated response may end within a record, so those are read last.
+        // A truncated response may end within a record, and only the answers matter.
         let mut decoder = BinDecoder::new(bytes);
         let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
         let question = op::Query::read(&mut decoder).ok()?;
@@ -53,8 +53,11 @@ impl Query {
             ResponseCode::NXDomain => Response::NotFound,
             ResponseCode::NoError if metadata.truncation => Response::Truncated,
             ResponseCode::NoError => {
-                let answers = Message::from_vec(bytes).ok()?.answers.into_iter();
-                let wanted = answers.filter(|record| record.record_type() == question.query_type);
+                let (count, op_code) = (counts.answers.into(), metadata.op_code);
+                let (answers, ..) =
+                    Message::read_records(&mut decoder, count, false, op_code).ok()?;
+                let wanted =
+                    answers.into_iter().filter(|it| it.record_type() == question.query_type);
                 let records = Vec::from_iter(wanted.map(|record| record.data));
                 if records.is_empty() { Response::NotFound } else { Response::Records(records) }
             }

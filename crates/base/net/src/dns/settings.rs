@@ -24,9 +24,11 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Parses the file. Unknown lines and options are ignored.
+    /// Parses the file. Unknown lines and options are ignored, and so is a server on an interface
+    /// whose name has other characters than letters and digits.
     pub(super) fn read(file: &[u8]) -> Settings {
-        let (config, _) = resolv_conf::Config::parse_with_errors(file);
+        let (mut config, _) = resolv_conf::Config::parse_with_errors(file);
+        config.nameservers.retain(|address| server(address.clone()).is_some());
         let servers = config.get_nameservers_or_local().into_iter().filter_map(server);
         Settings {
             servers: servers.take(MAX_SERVERS).collect(),
@@ -110,7 +112,7 @@ mod tests {
         let servers = |ip| Settings::read(format!("nameserver {ip}").as_bytes()).servers;
         assert_eq!(servers("fe80::1%lo"), ["[fe80::1%1]:53".parse().expect("an address")]);
         for bad in ["fe80::1%nowhere", "fe80::1%", "fe80::1%../lo", "10.0.0.1%lo"] {
-            assert!(servers(bad).iter().all(|server| server.ip().is_loopback()), "{bad}");
+            assert_eq!(servers(bad), Settings::read(b"").servers, "{bad}");
         }
     }
 

@@ -107,6 +107,16 @@ async fn ignores_responses_that_do_not_match_the_query() {
 }
 
 #[tokio::test]
+async fn ignores_the_sections_after_the_answers() {
+    let with_missing_additional_record: Responder = |query| {
+        let mut bytes = two(query);
+        bytes[11] = 1;
+        bytes
+    };
+    assert_eq!(lookup(vec![with_missing_additional_record]).await.map(|it| it.len()), Ok(2));
+}
+
+#[tokio::test]
 async fn repeats_a_truncated_query_over_tcp() {
     let found = lookup(vec![|query| response(query, 0x0200, &[]), two]).await;
     assert_eq!(found.expect("the server responds over TCP").len(), 2);

@@ -73,11 +73,8 @@ impl RevocationList {
         let mut entries = String::new();
         for (serial, issuers) in &self.0 {
             for issuer in issuers {
-                entries += &format!(
-                    "{} {}\n",
-                    HEXLOWER.encode(serial),
-                    issuer.as_deref().unwrap_or_default()
-                );
+                let issuer = issuer.as_deref().unwrap_or_default();
+                entries += &format!("{} {issuer}\n", HEXLOWER.encode(serial));
             }
         }
         match self.0.len() {

@@ -148,7 +148,7 @@ pub(super) fn addresses(info: &CertificateInfo) -> Vec<String> {
 }
 
 pub(super) fn read_certificate(path: &Path) -> Result<CertificateInfo, Error> {
-    let info = CertificateInfo::from_pem(read(path)?.as_bytes());
+    let info = CertificateInfo::from_pem(&std::fs::read(path).map_err(super::at(path))?);
     info.ok_or_else(|| Error::failed(format!("{} is no certificate", path.display())))
 }
 

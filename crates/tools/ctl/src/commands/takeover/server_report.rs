@@ -12,14 +12,8 @@ pub(super) struct ServerReport {
     /// The value that each option would have.
     settings: BTreeMap<String, String>,
     ignored: Vec<String>,
-    warnings: Vec<Warning>,
+    warnings: Vec<String>,
     pub(super) problems: Vec<Problem>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Warning {
-    text: String,
-    is_harmless: bool,
 }
 
 /// A reason for which the server would not start.
@@ -57,8 +51,7 @@ impl ServerReport {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let errors = self.problems.iter().map(|problem| problem.error("option refused"));
         let ignored = self.ignored.iter().map(|text| format!("option without effect: {text}"));
-        let warnings = self.warnings.iter().filter(|it| !it.is_harmless);
-        let warnings = warnings.map(|it| format!("option: {}", it.text));
+        let warnings = self.warnings.iter().map(|text| format!("option: {text}"));
         errors.chain(ignored.chain(warnings).map(|text| Finding::warning(text, ""))).collect()
     }
 }
