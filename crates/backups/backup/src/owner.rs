@@ -7,10 +7,9 @@
 //! | any other histories, or runs of one history that contradict each other | none |
 //! | a claim | the same, without the other histories that the last claim has seen |
 //!
-//! The first two formats did not record a restore. Only for their runs do clocks decide.
-//!
-//! In such runs, a cluster succeeds another if it began to upload after the other's last upload,
-//! and its revision is not lower.
+//! The first two formats did not record a restore. Only for their runs do clocks decide. In such
+//! runs, a cluster succeeds another if it began to upload after the other's last upload, and its
+//! revision is not lower.
 //!
 //! After a dispute with a clone, the owner's runs from before the claim may count as those of
 //! another cluster. A member can miss that the target was emptied, if it cannot list the target at

@@ -7,6 +7,9 @@
 //! Several members are restored on different machines at different times, and must get the same
 //! result. That can follow only from the snapshot and the options, so the user gets the option to
 //! pass for a repeated restore.
+//!
+//! Such a restore adds a billion. The revision that follows from the clock needs about three hours
+//! to overtake that.
 
 use std::time::Duration;
 

@@ -4,8 +4,7 @@
 //! make their first calls later. Each listener counts only its own connections, so a flood of
 //! clients keeps nobody from the metrics port.
 //!
-//! Each client or metrics URL counts by itself. A connection that has made no call yet already
-//! counts with the memory that it will need.
+//! A connection that has made no call yet already counts with the memory that it will need.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};

@@ -1,4 +1,4 @@
-//! `GET /pintle/status`, the only route of the peer URLs that etcd does not have.
+//! `GET /pintle/status`, a route of the peer URLs that etcd does not have.
 //!
 //! A member answers it also while it waits. The state of its data is `listening` for two seconds,
 //! `empty`, `fresh` before the first election, or `member`. The id of the process is random, and

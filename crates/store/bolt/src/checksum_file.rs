@@ -4,7 +4,7 @@
 //! changed. A record is appended before the meta page of its commit is written, so the file is
 //! current whenever the process is killed. It is never synced: a power failure may leave any part
 //! of it, and records count only up to the first invalid one. When the records of commits outgrow
-//! the first one, a new file replaces the old one.
+//! the first one, a new file replaces the old one. The file takes up to 3 MB per GB of data.
 //!
 //! After a crash, the last record can be that of a commit which never happened. The next commit
 //! gets the same txid, and may get the same meta page with different page contents. So it first

@@ -50,7 +50,8 @@ function languageOf(text) {
 }
 
 /**
- * Returns the mistake in bytes that replace a valid document, or null.
+ * Returns the mistake in bytes that replace a valid document, or null. YAML with custom tags does
+ * not count as valid, so an edit of such a document is not checked.
  * @param {string} before @param {string} after
  */
 export function findNewMistake(before, after) {

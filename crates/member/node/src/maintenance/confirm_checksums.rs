@@ -7,6 +7,9 @@
 //!
 //! Members of etcd are never asked, because they apply nothing while they compute a hash. So the
 //! comparison waits until most voters run pintle.
+//!
+//! The comparison misses a member that was restored from a newer backup than the others.
+//! `pintle diagnose` finds such a member.
 
 use std::time::Duration;
 

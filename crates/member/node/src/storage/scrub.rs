@@ -11,7 +11,7 @@ use crate::Options;
 
 /// The bytes that one step reads.
 const STEP_BYTES: usize = 1 << 20;
-/// The pause after a step.
+/// The pause after a step. A pass thus reads at most 10 MiB per second.
 const STEP_PAUSE: Duration = Duration::from_millis(100);
 
 /// The progress of the scrub.

@@ -3,7 +3,7 @@
 //! The guarantee: of the members that hear each other and can upload to a bucket, one does within a
 //! few seconds, or within twenty if the uploads of another one hang. Nothing depends on there being
 //! only one, since each has its own run. A member prunes nothing between a rehearsal that has
-//! failed and one that has passed.
+//! failed and one that has passed, unless it restarts.
 //!
 //! The health of a backup is the highest index that a restore reaches, beside the commit index.
 

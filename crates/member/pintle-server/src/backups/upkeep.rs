@@ -4,9 +4,10 @@
 //! uploaded more than a minute ago, the backup counts as unreadable. The member then keeps
 //! uploading, but stops pruning.
 //!
-//! With a bucket, each member makes about 22,000 listings and downloads a month for these checks,
-//! and up to 43,000 more listings for each run in the target. A dispute makes that twelve times as
-//! many. The watch for clones makes 520,000 listings, and the search for lost objects 130,000.
+//! With a bucket, each member makes about 22,000 listings and downloads a month to check the owner
+//! or the key, and up to 43,000 more listings for each run in the target. During a dispute, the
+//! member that uploads makes twelve times as many. That member also makes 520,000 listings to look
+//! for clones, and 130,000 to search for lost objects.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;

@@ -6,7 +6,7 @@
 //!
 //! A follower is asked for that, or the leader if there is none. The hashes cover no leases, users
 //! or v2 keys. If they cover only some of the writes, the 50 newest keys of the other writes are
-//! compared. If the log files end before etcd's log does, a rehearsal can pass although etcd has
+//! compared. If the log files end before etcd's log does, the check can pass although etcd has
 //! executed their last writes and pintle has refused them.
 
 use pintle_mvcc::HashKv;
