@@ -1,7 +1,7 @@
 ---
 namespace: pintle
 name: etcd
-version: 0.1.0
+version: 0.2.0
 readme: README.md
 authors: [The pintle authors]
 description: Deploys a secure cluster of pintle, or tries pintle in a running cluster of etcd.

@@ -5,6 +5,3 @@
 //! This crate contains only the test `tests/it`. raft-rs has other authors and also follows
 //! etcd-io/raft. Where the two differ, one of them is wrong, or the difference is deliberate and
 //! listed in `tests/it/main.rs`.
-//!
-//! Both packages are named `raft`. Where cargo needs a unique name, this project's one is
-//! `raft@0.1.0`.
