@@ -39,7 +39,7 @@ mod tests {
     use super::{TextFile, check};
 
     fn findings(name: &str, text: &str) -> Vec<String> {
-        let file = TextFile { path: format!("crates/{name}/src/x.rs"), text: text.to_owned() };
+        let file = TextFile { path: format!("crates/base/{name}/src/x.rs"), text: text.to_owned() };
         let mut findings = Vec::new();
         check(&file, &mut findings);
         findings.iter().map(|finding| format!("{}: {}", finding.line, finding.message)).collect()

@@ -115,7 +115,7 @@ fn an_ignored_key_that_asks_for_a_protection_is_refused() {
 #[test]
 fn the_audit_log_with_the_prefix_experimental_stops_the_start() {
     assert!(problems("ETCD_EXPERIMENTAL_AUDIT_LOG=a", "").contains("an audit log"));
-    assert!(problems("--experimental-audit-log=a", "").contains("use --audit-log=a"));
+    assert!(!matches!(parse(&["--experimental-audit-log=a".into()]), Parsed::Settings(..)));
 }
 
 #[test]
