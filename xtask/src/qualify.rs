@@ -1,8 +1,8 @@
 //! `cargo xtask qualify`: runs the long checks of `qualify/checks.txt`, one after the other.
 //!
 //! A run leaves out the checks that have passed, in any clone, with the same shipped sources and
-//! the same definition. It also leaves out those whose log of a failure is still in the repository,
-//! because a lucky second run could hide a lost write.
+//! the same definition. A check that has failed waits until one of these has changed and its log is
+//! deleted from the repository, because a lucky second run could hide a lost write.
 
 mod report;
 mod sources;
@@ -92,8 +92,13 @@ impl<'a> Qualification<'a> {
         }
         let mut due = self.report.open_checks();
         due.retain(|name| wanted.is_empty() || wanted.contains(name));
-        for name in due.extract_if(.., |name| self.failure_log(name).exists()) {
-            eprintln!("== {name}: has failed. Mend the cause, and delete {FAILURES}/{name}.log.gz");
+        for check in &self.checks {
+            let has_failed = self.report.has_failed(check.name, &check.inputs(self.root)?)
+                || self.failure_log(check.name).exists();
+            if has_failed && check.name != INSTALL {
+                eprintln!("== {}: has failed, and waits for a fix", check.name);
+                due.retain(|name| name != check.name);
+            }
         }
         if !due.is_empty() && self.run_check(INSTALL)? {
             for name in due.iter().filter(|name| *name != INSTALL) {

@@ -73,6 +73,12 @@ impl Report {
         self.rows.iter().filter(|row| row.result != PASSED).map(|row| row.check.clone()).collect()
     }
 
+    /// Returns whether a check has failed with these inputs.
+    pub(super) fn has_failed(&self, check: &str, inputs: &str) -> bool {
+        let mut failed = self.rows.iter().filter(|row| row.result.starts_with(FAILED));
+        failed.any(|row| row.check == check && row.inputs == inputs)
+    }
+
     /// Replaces the row of the same check.
     pub(super) fn set(&mut self, row: Row) {
         let at = self.rows.iter().position(|it| it.check == row.check);

@@ -9,30 +9,37 @@ use sha2::{Digest as _, Sha256};
 use crate::command::output_of;
 
 /// Git's patterns for the files from which a release is made, without its documents.
-const SHIPPED: &str = "Cargo.toml Cargo.lock .cargo crates packaging xtask/src/dist* :!*.md \
-    :!crates/*/tests/* :!crates/*/tests.rs :!crates/*_tests.rs :!crates/*/examples/*";
+const SHIPPED: &str = "Cargo.toml Cargo.lock .cargo crates packaging xtask/src/dist* \
+    testing/e2e/long/released-program :!*.md :!xtask/src/dist/tests* :!crates/*/tests/* \
+    :!crates/*/tests.rs :!crates/*_tests.rs :!crates/*/examples/*";
 /// Git's patterns that leave out the documents. The example programs in `docs` are sources.
 const WITHOUT_DOCUMENTS: &str = ":!*.md :!docs/*.png :!docs/*.svg";
-/// Git's pattern that leaves out the report and the logs of failures.
-const WITHOUT_RESULTS: &str = ":!testing/qualification*";
+/// The start of the paths of the report and of the logs of failures.
+const RESULTS: &str = "testing/qualification";
+const STATUS: &str = "status --porcelain --untracked-files=all";
 
 /// Returns a hash of the shipped sources. Fails unless all files but the documents are committed.
 pub(super) fn shipped(root: &Path) -> anyhow::Result<String> {
-    let changes = git(root, "status --porcelain --untracked-files=normal", WITHOUT_DOCUMENTS)?;
+    let changes = git(root, STATUS, WITHOUT_DOCUMENTS)?;
     ensure!(changes.is_empty(), "commit or remove these changes first:\n{changes}");
-    Ok(hash(&git(root, "ls-files --stage -z", SHIPPED)?))
+    Ok(hash(&git(root, "ls-files --stage", SHIPPED)?))
 }
 
-/// Returns a hash of the shipped sources, of a script, and of the files with these patterns.
+/// Returns a hash of the shipped sources, of a script, and of the files with these patterns. With
+/// an uncommitted document among them, it is the hash of no commit.
 pub(super) fn of_check(root: &Path, script: &str, patterns: &str) -> anyhow::Result<String> {
-    let files = git(root, "ls-files --stage -z --error-unmatch", patterns)?;
-    Ok(hash(&format!("{}\n{script}\n{files}", shipped(root)?)))
+    let files = git(root, "ls-files --stage --error-unmatch", patterns)?;
+    let changes = git(root, STATUS, patterns)?;
+    Ok(hash(&[&shipped(root)?, script, &files, &changes].join("\n")))
 }
 
+/// Returns the lines that git prints about files, except those about results.
 fn git(root: &Path, arguments: &str, patterns: &str) -> anyhow::Result<String> {
     let mut git = Command::new("git");
     git.args(arguments.split(' ')).arg("--").args(patterns.split_whitespace());
-    output_of(git.arg(WITHOUT_RESULTS).current_dir(root))
+    // A pattern cannot leave these out: git 2.39 then also drops files with a long common prefix.
+    let output = output_of(git.current_dir(root))?;
+    Ok(output.split_inclusive('\n').filter(|line| !line.contains(RESULTS)).collect())
 }
 
 /// Returns 12 hexadecimal digits.

@@ -86,6 +86,32 @@ fn a_failed_check_waits_until_its_log_is_deleted_but_the_installation_does_not()
 
 #[test]
 #[ignore = "needs git"]
+fn the_loss_of_its_log_gives_a_failed_check_no_second_run() {
+    let dir = repository();
+    let checks = "install: testing/a\ntrue\n\nlong: testing/b\ntest -e lucky.md";
+    let passes = || Qualification::new(dir.path(), checks).unwrap().run(&[]).is_ok();
+    for change in ["touch lucky.md && rm -r testing/qualification", "echo fix >testing/b"] {
+        assert!(!passes(), "before {change}");
+        commit(dir.path(), change);
+    }
+    assert!(passes());
+}
+
+#[test]
+#[ignore = "needs git"]
+fn each_state_of_the_files_of_a_check_has_its_own_hash() {
+    let (dir, file) = (repository(), "testing/e2e/tests/e2e/a.md");
+    commit(dir.path(), &format!("mkdir -p testing/e2e/tests/e2e && touch {file}"));
+    let hash = || sources::of_check(dir.path(), "", file).unwrap();
+    let first = hash();
+    fs::write(dir.join(file), "changed").unwrap();
+    let uncommitted = hash();
+    commit(dir.path(), "true");
+    assert!(first != uncommitted && first != hash() && uncommitted != hash());
+}
+
+#[test]
+#[ignore = "needs git"]
 fn a_later_run_in_the_same_work_tree_installs_lost_tools_again() {
     let dir = repository();
     let checks = "install: testing/a\ninstall -D /dev/null $PINTLE_BIN; touch target/tool\n\n\

@@ -58,7 +58,10 @@ fn an_encrypted_backup_of_another_build_is_continued_listed_and_restored() {
     assert_eq!(read_keys(&backup.restore(&[&key, "--to-name=before"], &[]).0).1, before.1);
     assert_eq!(read_keys(&backup.restore(&[&key], &[]).0).1, last.1);
 
-    // An operator who goes back can still restore.
-    backup.pintle = other;
+    // An operator who goes back can still restore, and the members continue the backup.
+    backup.pintle = other.clone();
     backup.assert_restores(&last, &[&key]);
+    cluster.restart_all_as(&[0, 1, 2], &other).unwrap();
+    backup.assert_restores(&write_and_upload(&cluster, "back"), &[&key]);
+    backup.json("verify", &[&key]);
 }

@@ -1,4 +1,5 @@
 //! This build uses and extends a folder of `pintle init`, and its cluster, from an older build.
+//! The older build can then take both back.
 
 use super::Guide;
 use super::host::Network;
@@ -78,5 +79,11 @@ fn a_folder_of_init_from_an_older_build_is_used_and_extended() {
     run(admin, "pintle cert member prod d=10.0.0.4 >output");
     for script in ["take_steps; whole 4", RENEWAL, ROTATION, USE, LOST_DISK, RESTORE] {
         run(admin, script);
+    }
+
+    // The way back.
+    run_old(&RESTART.replace("whole 3", "whole 4"));
+    for script in [SAME_PROGRAM, USE, RENEWAL, USE] {
+        run_old(script);
     }
 }
