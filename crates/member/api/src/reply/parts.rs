@@ -52,8 +52,8 @@ pub(crate) struct Row<'a> {
 }
 
 impl Rows {
-    fn wants_read_ahead(&mut self) -> bool {
-        self.remaining.as_deref_mut().is_some_and(RemainingRows::reserve_read_ahead)
+    fn wants_read_ahead(&self) -> bool {
+        self.remaining.as_deref().is_some_and(RemainingRows::wants_read_ahead)
     }
 
     fn next(&mut self) -> Result<Option<Bytes>, Status> {
@@ -106,12 +106,12 @@ impl ReplyParts {
     }
 
     /// Returns whether [`ReplyParts::read_ahead`] is due.
-    pub(crate) fn wants_read_ahead(&mut self) -> bool {
-        let Some(Piece::Rows(rows)) = self.pieces.front_mut() else { return false };
+    pub(crate) fn wants_read_ahead(&self) -> bool {
+        let Some(Piece::Rows(rows)) = self.pieces.front() else { return false };
         rows.wants_read_ahead()
     }
 
-    /// Loads many rows at once, if that is due. It takes too long for a thread that serves clients.
+    /// Loads the next rows, if that is due. A thread that serves clients must not wait for this.
     pub(crate) fn read_ahead(&mut self) -> Result<(), Status> {
         if let Some(Piece::Rows(Rows { remaining: Some(rows), .. })) = self.pieces.front_mut() {
             rows.read_ahead().map_err(pintle_node::Error::from)?;

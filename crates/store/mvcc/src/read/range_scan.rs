@@ -32,7 +32,9 @@ pub(super) struct RangeScan<'a> {
     /// The size from which on further rows are only measured.
     pub(super) max_bytes: usize,
     pub(super) measured: MeasuredRows,
-    /// The number of measured rows that are small and only in the db file.
+    /// Whether a measured row is only in the db file.
+    pub(super) has_rows_in_file: bool,
+    /// The number of such rows that are small.
     pub(super) small_rows_in_file: usize,
     /// In a sorted read, the rank from which on a row is beyond the limit.
     cutoff: Option<i64>,
@@ -78,6 +80,7 @@ impl<'a> RangeScan<'a> {
             row_bytes: 0,
             max_bytes: usize::MAX,
             measured: MeasuredRows::default(),
+            has_rows_in_file: false,
             small_rows_in_file: 0,
             cutoff: None,
             has_more: false,
@@ -138,6 +141,7 @@ impl<'a> RangeScan<'a> {
             let bytes = state.encoded_len(!request.needs_no_values());
             self.measured.add(bytes);
             let is_in_file = !request.needs_no_values() && state.record().is_some();
+            self.has_rows_in_file |= is_in_file;
             self.small_rows_in_file += usize::from(is_in_file && bytes < SMALL_ROW_BYTES);
         } else if request.needs_no_values() {
             self.push(state.without_value(), None);

@@ -19,7 +19,7 @@ use crate::store::Pin;
 
 /// The size of a part, unless a single row is larger.
 const PART_BYTES: usize = 256 << 10;
-/// Reading ahead is not worth another thread for less.
+/// A smaller reservation of memory saves too few reads.
 const MIN_READ_AHEAD_BYTES: usize = 2 * PART_BYTES;
 
 /// The rows of a large range that are still to be read, at the revision of the first ones.
@@ -29,8 +29,9 @@ pub struct RemainingRows {
     /// The next rows, which are loaded already.
     loaded: VecDeque<Bytes>,
     read_ahead: Option<ReadAhead>,
-    /// Whether most rows are small and only in the db file.
-    gains_from_read_ahead: bool,
+    has_rows_in_file: bool,
+    /// Whether most rows are small and only in the db file, so that many share a leaf.
+    shares_leaves: bool,
     source: Arc<Mutex<Source>>,
 }
 
@@ -107,9 +108,14 @@ impl RemainingRows {
             pin: Arc::clone(&pin),
         }))));
         pin.store().open_ranges.add(scan.revision, &source);
-        let gains_from_read_ahead = scan.small_rows_in_file > scan.measured.count / 2;
-        let (size, loaded) = (scan.measured, VecDeque::new());
-        Some(Box::new(Self { size, loaded, read_ahead: None, gains_from_read_ahead, source }))
+        Some(Box::new(Self {
+            size: scan.measured,
+            loaded: VecDeque::new(),
+            read_ahead: None,
+            has_rows_in_file: scan.has_rows_in_file,
+            shares_leaves: scan.small_rows_in_file > scan.measured.count / 2,
+            source,
+        }))
     }
 
     /// Returns the number of rows.
@@ -122,28 +128,26 @@ impl RemainingRows {
         self.size.bytes
     }
 
-    /// Reserves memory for [`read_ahead`](Self::read_ahead). Returns whether that is due.
-    pub fn reserve_read_ahead(&mut self) -> bool {
-        if !self.gains_from_read_ahead || !self.loaded.is_empty() {
-            return false;
+    /// Returns whether the next part may have to wait for the disk, unless
+    /// [`read_ahead`](Self::read_ahead) comes first.
+    pub fn wants_read_ahead(&self) -> bool {
+        self.has_rows_in_file && self.loaded.is_empty() && self.size.count > 0
+    }
+
+    /// Loads the next part, if that is due. Of rows that share leaves, it loads as many as there is
+    /// memory for.
+    pub fn read_ahead(&mut self) -> Result<(), Error> {
+        if !self.wants_read_ahead() {
+            return Ok(());
         }
-        if let (None, Source::Store(cursor)) = (&self.read_ahead, &*lock(&self.source)) {
+        if let (true, Source::Store(cursor)) = (self.shares_leaves, &*lock(&self.source)) {
             let wanted = self.size.bytes.max(self.size.count * MIN_ROW_BYTES);
             let taken = cursor.pin.store().read_ahead_budget.take(wanted);
             self.read_ahead = (taken.row_bytes() >= MIN_READ_AHEAD_BYTES).then_some(taken);
         }
-        self.read_ahead.is_some()
-    }
-
-    /// Loads as many rows as there is memory for, if that is due. It takes long, and makes the
-    /// following parts quick.
-    pub fn read_ahead(&mut self) -> Result<(), Error> {
-        if !self.reserve_read_ahead() {
-            return Ok(());
-        }
         let reserved = self.read_ahead.as_ref().map_or(0, ReadAhead::row_bytes);
-        let row_bytes = self.size.bytes / self.size.count.max(1);
-        self.load(reserved.div_ceil(row_bytes.max(MIN_ROW_BYTES)) * row_bytes)
+        let row_bytes = self.size.bytes / self.size.count;
+        self.load(PART_BYTES.max(reserved.div_ceil(row_bytes.max(MIN_ROW_BYTES)) * row_bytes))
     }
 
     fn load(&mut self, bytes: usize) -> Result<(), Error> {

@@ -89,7 +89,11 @@ fn the_last_key_is_found_without_visiting_the_others() {
 fn a_list_in_parts_reads_each_leaf_about_once_unless_others_have_all_the_memory_for_that() {
     let (disk, store, revision) = store();
     let begin = || store.reader.range_up_to(&Range { revision, ..all() }, 1).unwrap().1.unwrap();
-    let reserve = |mut list: Box<RemainingRows>| list.reserve_read_ahead().then_some(list);
+    let reserve = |mut list: Box<RemainingRows>| {
+        list.read_ahead().unwrap();
+        list.read_part().unwrap();
+        (!list.wants_read_ahead()).then_some(list)
+    };
     let slow_readers = Vec::from_iter(std::iter::from_fn(|| reserve(begin())));
     assert!((5..12).contains(&slow_readers.len()), "each takes about 4 MB of 32");
     assert!(!begin().read_part().unwrap().is_empty(), "a further list waits for nothing");
@@ -102,6 +106,22 @@ fn a_list_in_parts_reads_each_leaf_about_once_unless_others_have_all_the_memory_
         }
         Ok(())
     });
+}
+
+#[test]
+fn no_part_of_a_list_of_large_values_reads_the_db_file_itself() {
+    let disk = SimDisk::new(1);
+    let mut store = open(&disk, 0);
+    let mut txn = store.writer.txn();
+    (0..100).for_each(|key| drop(txn.put(&[1, key], &[1; 20_000], 0)));
+    txn.finish();
+    flush(store.reader.backend());
+    let mut list = store.reader.range_up_to(&all(), 1).unwrap().1.unwrap();
+    while list.count() > 0 {
+        list.read_ahead().unwrap();
+        within(&disk, 0, || list.read_part());
+    }
+    assert!(!list.wants_read_ahead());
 }
 
 /// Returns the sizes of the batches of a watch that has missed small puts, and then 200 deletions
