@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Response;
 use tokio::runtime::Runtime;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::budget::Account;
 use crate::client_certificates::ClientCertificates;
@@ -74,6 +74,10 @@ pub trait Host: Sized + Send + Sync + 'static {
     }
     /// Returns the memory that the process may use, which bounds the connections; `None` for any.
     fn memory_limit_bytes(&self) -> Option<usize> {
+        None
+    }
+    /// Returns the permits to load parts of lists from the db file; `None` if the host has none.
+    fn list_readers(&self) -> Option<Arc<Semaphore>> {
         None
     }
     /// Returns the account of a new connection; `None` if the host has no budget.

@@ -28,8 +28,9 @@ const INBOX_CONNECTIONS: usize = 4096;
 /// until it drops the packets of all connections.
 const UNSENT_BYTES: u32 = 128 << 10;
 /// The blocking threads beside those for passwords, of which there is one for each worker. Long
-/// reads, reads of a stalled disk, reads of the v2 API and hashes take up to four each.
-const BLOCKING_THREADS: usize = 16;
+/// reads, reads of a stalled disk, reads of the v2 API, hashes and parts of lists take up to
+/// four each.
+const BLOCKING_THREADS: usize = 20;
 
 /// A socket that could not be served.
 #[derive(Debug, thiserror::Error)]

@@ -26,6 +26,7 @@ use bytes::Bytes;
 use pintle_node::Node;
 use pintle_proto::Message;
 use pintle_proto::pintlepb::MemberSettings;
+use tokio::sync::Semaphore;
 use tokio::sync::watch::Sender;
 
 use crate::auth::{Auth, Authorizer};
@@ -55,6 +56,7 @@ pub struct Services {
     watch_metrics: WatchMetrics,
     watch_limits: Arc<WatchLimits>,
     quotas: OnceLock<Quotas>,
+    list_readers: Arc<Semaphore>,
     backup_handlers: OnceLock<BackupHandlers>,
     /// Returns the settings for `Report`. It reads files.
     settings: OnceLock<Box<dyn Fn() -> MemberSettings + Send + Sync>>,

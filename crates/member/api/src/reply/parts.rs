@@ -1,11 +1,14 @@
 //! Replies that are encoded in parts, so that their rows are never copied all at once.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use pintle_mvcc::RemainingRows;
 use pintle_proto::etcdserverpb::ResponseHeader;
 use pintle_state::{DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 use super::fields_len;
 use crate::encode::Encoder;
@@ -119,11 +122,25 @@ impl ReplyParts {
         Ok(())
     }
 
-    /// Runs [`ReplyParts::read_ahead`] on a blocking thread.
-    pub(crate) async fn read_ahead_elsewhere(mut self: Box<Self>) -> Result<Box<Self>, Status> {
-        let reading = pintle_node::spawn_blocking(move || self.read_ahead().map(|()| self));
+    /// Runs [`ReplyParts::read_ahead`] on a blocking thread, once it has one of the permits.
+    pub(crate) async fn read_ahead_elsewhere(
+        mut self: Box<Self>,
+        permits: Arc<Semaphore>,
+    ) -> Result<Box<Self>, Status> {
+        // A task of its own, so that a connection that waits for its client keeps no permit.
+        // Dropping the set cancels the task.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let permit = permits.acquire_owned().await.ok()?;
+            let read = move || {
+                let _permit = permit;
+                self.read_ahead().map(|()| self)
+            };
+            pintle_node::spawn_blocking(read).await.ok()
+        });
         // The task only fails when the runtime shuts down.
-        reading.await.unwrap_or(Err(crate::error::STOPPED))
+        let read = task.join_next().await.and_then(Result::ok).flatten();
+        read.unwrap_or(Err(crate::error::STOPPED))
     }
 
     /// Encodes the next part in protobuf. Returns `None` at the end.

@@ -10,6 +10,7 @@ use pintle_node::{Node, Version};
 use pintle_proto::pintlepb::MemberSettings;
 use prometheus::{PullingGauge, Registry};
 use tokio::runtime::Runtime;
+use tokio::sync::Semaphore;
 use tokio::sync::watch::{Receiver, Sender};
 
 use super::{BackupHandlers, Services, health, rpc_table};
@@ -33,6 +34,9 @@ use crate::status::Status;
 use crate::trace::Tracer;
 use crate::v2::V2Api;
 use crate::watch_limits::WatchLimits;
+
+/// The number of blocking threads that may load parts of lists.
+const LIST_READERS: usize = 4;
 
 impl Services {
     /// Creates the services of a member, and adds their metrics to its registry. Panics if the
@@ -89,6 +93,7 @@ impl Services {
             watch_metrics: WatchMetrics::new(registry),
             watch_limits,
             quotas: OnceLock::new(),
+            list_readers: Arc::new(Semaphore::new(LIST_READERS)),
             backup_handlers: OnceLock::new(),
             settings: OnceLock::new(),
             client_certificates: client_certificates(registry),
@@ -213,6 +218,10 @@ impl GatewayHost for Services {
 impl Host for Services {
     fn table(&self) -> &Table<Self> {
         &self.table
+    }
+
+    fn list_readers(&self) -> Option<Arc<Semaphore>> {
+        Some(Arc::clone(&self.list_readers))
     }
 
     fn fail_after_panic(&self, message: String) {

@@ -5,6 +5,7 @@
 //! etcd has them from the start.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
@@ -147,10 +148,11 @@ impl RemainingRows {
         }
         let reserved = self.read_ahead.as_ref().map_or(0, ReadAhead::row_bytes);
         let row_bytes = self.size.bytes / self.size.count;
-        self.load(PART_BYTES.max(reserved.div_ceil(row_bytes.max(MIN_ROW_BYTES)) * row_bytes))
+        let bytes = PART_BYTES.max(reserved.div_ceil(row_bytes.max(MIN_ROW_BYTES)) * row_bytes);
+        self.load(bytes..=bytes)
     }
 
-    fn load(&mut self, bytes: usize) -> Result<(), Error> {
+    fn load(&mut self, bytes: RangeInclusive<usize>) -> Result<(), Error> {
         self.loaded = match &mut *lock(&self.source) {
             Source::Store(cursor) => cursor.read(bytes)?.into(),
             Source::Memory(rows) => std::mem::take(rows),
@@ -162,7 +164,8 @@ impl RemainingRows {
     /// Reads the next rows, about 256 KiB. Returns none at the end.
     pub fn read_part(&mut self) -> Result<Vec<Bytes>, Error> {
         if self.loaded.is_empty() {
-            self.load(PART_BYTES)?;
+            // This ends with the first chunk of the index that has any rows at the revision.
+            self.load(1..=PART_BYTES)?;
         }
         let (mut part, mut read) = (Vec::new(), MeasuredRows::default());
         while let Some(row) = self.loaded.pop_front_if(|_| read.bytes < PART_BYTES) {
@@ -182,13 +185,13 @@ impl Cursor {
     fn read_all(mut self) -> Result<VecDeque<Bytes>, Error> {
         let mut rows = VecDeque::with_capacity(self.size.count);
         while self.size.count > 0 {
-            rows.extend(self.read(PART_BYTES)?);
+            rows.extend(self.read(1..=PART_BYTES)?);
         }
         Ok(rows)
     }
 
-    /// Reads at least one row, and at most about `bytes`.
-    fn read(&mut self, bytes: usize) -> Result<Vec<Bytes>, Error> {
+    /// Reads rows of about this size, or the last ones.
+    fn read(&mut self, bytes: RangeInclusive<usize>) -> Result<Vec<Bytes>, Error> {
         if self.size.count == 0 {
             return Ok(Vec::new());
         }
@@ -196,10 +199,8 @@ impl Cursor {
         let request = Range { limit: self.size.count as i64, ..self.request.clone() };
         let mut scan = RangeScan::new(&request, self.revision);
         scan.rest = self.range.take();
-        // A part ends with the first chunk of the index that has any rows at the revision.
-        let enough_bytes = if bytes > PART_BYTES { bytes } else { 1 };
-        while scan.row_bytes < enough_bytes && scan.rest.is_some() {
-            scan.collect_rows(&store.index(), bytes);
+        while scan.row_bytes < *bytes.start() && scan.rest.is_some() {
+            scan.collect_rows(&store.index(), *bytes.end());
         }
         let kvs = scan.finish(&store.backend, self.revision)?.kvs;
         self.range = scan.rest;

@@ -91,10 +91,11 @@ fn a_list_in_parts_reads_each_leaf_about_once_unless_others_have_all_the_memory_
     let begin = || store.reader.range_up_to(&Range { revision, ..all() }, 1).unwrap().1.unwrap();
     let reserve = |mut list: Box<RemainingRows>| {
         list.read_ahead().unwrap();
-        list.read_part().unwrap();
+        // Without a reservation, one part and a few rows are loaded.
+        (0..2).for_each(|_| drop(list.read_part().unwrap()));
         (!list.wants_read_ahead()).then_some(list)
     };
-    let slow_readers = Vec::from_iter(std::iter::from_fn(|| reserve(begin())));
+    let slow_readers = Vec::from_iter(std::iter::from_fn(|| reserve(begin())).take(20));
     assert!((5..12).contains(&slow_readers.len()), "each takes about 4 MB of 32");
     assert!(!begin().read_part().unwrap().is_empty(), "a further list waits for nothing");
     drop(slow_readers);

@@ -315,8 +315,10 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         while self.http2.has_capacity(key) {
             let Some((call, _)) = self.calls.get(key) else { return };
             let CallState::SendingReply(rest) = &mut call.state else { return };
-            if rest.wants_read_ahead() {
-                let reading = std::mem::take(rest).read_ahead_elsewhere();
+            if rest.wants_read_ahead()
+                && let Some(permits) = self.host.list_readers()
+            {
+                let reading = std::mem::take(rest).read_ahead_elsewhere(permits);
                 call.state = CallState::ReadingAhead(Box::pin(reading));
                 return self.poll_call(key);
             }
