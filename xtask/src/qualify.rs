@@ -92,11 +92,12 @@ impl<'a> Qualification<'a> {
         }
         let mut due = self.report.open_checks();
         due.retain(|name| wanted.is_empty() || wanted.contains(name));
+        let mut failed = Vec::new();
         for check in &self.checks {
             let has_failed = self.report.has_failed(check.name, &check.inputs(self.root)?)
                 || self.failure_log(check.name).exists();
             if has_failed && check.name != INSTALL {
-                eprintln!("== {}: has failed, and waits for a fix", check.name);
+                failed.push(check.name);
                 due.retain(|name| name != check.name);
             }
         }
@@ -107,6 +108,11 @@ impl<'a> Qualification<'a> {
         }
         self.save_report()?;
         eprintln!("\n{}\nCommit {FAILURES}* to keep these results.", self.report);
+        ensure!(
+            failed.is_empty(),
+            "these checks have failed: {}; commit a fix, and delete their logs in {FAILURES}",
+            failed.join(", ")
+        );
         let open = self.report.open_checks();
         ensure!(open.is_empty(), "these sources have not passed: {}", open.join(", "));
         Ok(())

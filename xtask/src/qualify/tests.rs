@@ -95,6 +95,8 @@ fn the_loss_of_its_log_gives_a_failed_check_no_second_run() {
         commit(dir.path(), change);
     }
     assert!(passes());
+    commit(dir.path(), "mkdir -p testing/qualification && touch testing/qualification/long.log.gz");
+    assert!(!passes(), "a pass does not hide the failure in another clone");
 }
 
 #[test]
