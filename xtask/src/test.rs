@@ -35,6 +35,10 @@ const TIME_LIMIT: Duration = Duration::from_secs(600);
 /// Parts of the names of the longest tests. They start first, so that they overlap with the others.
 const LONGEST: [&str; 4] = ["patroni", "kube_apiserver", "documented_commands", "wiped_in_turn"];
 
+/// Part of the names of the tests that keep the processors busy for minutes. They run one after the
+/// other, because side by side they miss their deadlines.
+const BUSY: &str = "kube_apiserver";
+
 /// The selection of tests.
 #[derive(Debug, Default)]
 pub(crate) struct Options {
@@ -73,9 +77,11 @@ pub(crate) fn run_tests(root: &Path, options: &Options) -> anyhow::Result<Report
     let count = selected.len();
     eprintln!("running {count} tests; their output is in {}", logs.display());
     let mut limit = JobLimit::new()?;
-    let (mut waiting, mut running) = (selected.into_iter(), Vec::new());
+    let (mut waiting, mut running) = (selected, Vec::new());
     while waiting.len() + running.len() > 0 {
-        for test in waiting.by_ref().take(limit.current().saturating_sub(running.len())) {
+        while running.len() < limit.current()
+            && let Some(test) = take_next(&mut waiting, running.iter().map(|(test, _)| *test))
+        {
             let log = logs.join(test.full_name().replace(' ', "-"));
             running.push((test, TestProcess::start(catalog.command(test)?, log, TIME_LIMIT)?));
         }
@@ -123,6 +129,17 @@ fn select<'a>(tests: &'a [Test], options: &Options, report: &mut Report) -> Vec<
     selected
 }
 
+/// Removes and returns the first waiting test that may start beside the running ones.
+fn take_next<'a>(
+    waiting: &mut Vec<&'a Test>,
+    mut running: impl Iterator<Item = &'a Test>,
+) -> Option<&'a Test> {
+    let is_busy = |test: &Test| test.name.contains(BUSY);
+    let runs_busy_test = running.any(is_busy);
+    let next = waiting.iter().position(|test| !(runs_busy_test && is_busy(test)))?;
+    Some(waiting.remove(next))
+}
+
 /// Runs the examples in the documentation, which count as one test.
 fn run_doc_tests(root: &Path, report: &mut Report) -> anyhow::Result<()> {
     let started = crate::now();
@@ -168,6 +185,20 @@ mod tests {
         let (names, report) = selected(true, &[]);
         assert_eq!(names, ["mixed"]);
         assert!(report.contains("1 skipped, long run: 1 h:\n  raft mutants\n"), "{report}");
+    }
+
+    #[test]
+    fn a_busy_test_waits_for_another_one_and_holds_no_others_back() {
+        let [first, second, plain] = [BUSY, BUSY, "plain"].map(|name| Test {
+            program: catalog::Program::default().into(),
+            name: name.to_owned(),
+            ignore_reason: None,
+        });
+        let mut waiting = vec![&second, &plain];
+        let mut next_beside = |running| take_next(&mut waiting, std::iter::once(running));
+        assert_eq!(next_beside(&first).unwrap().name, "plain");
+        assert!(next_beside(&first).is_none());
+        assert_eq!(next_beside(&plain).unwrap().name, BUSY);
     }
 
     #[test]
