@@ -36,8 +36,10 @@ const TIME_LIMIT: Duration = Duration::from_secs(600);
 const LONGEST: [&str; 4] = ["patroni", "kube_apiserver", "documented_commands", "wiped_in_turn"];
 
 /// Part of the names of the tests that keep the processors busy for minutes. They run one after the
-/// other, because side by side they miss their deadlines.
+/// other, because they miss their deadlines with a small share of the processors.
 const BUSY: &str = "kube_apiserver";
+/// The number of jobs that such a test keeps free beside its own.
+const BUSY_EXTRA_JOBS: usize = 2;
 
 /// The selection of tests.
 #[derive(Debug, Default)]
@@ -79,9 +81,8 @@ pub(crate) fn run_tests(root: &Path, options: &Options) -> anyhow::Result<Report
     let mut limit = JobLimit::new()?;
     let (mut waiting, mut running) = (selected, Vec::new());
     while waiting.len() + running.len() > 0 {
-        while running.len() < limit.current()
-            && let Some(test) = take_next(&mut waiting, running.iter().map(|(test, _)| *test))
-        {
+        let jobs = limit.current();
+        while let Some(test) = take_next(&mut waiting, running.iter().map(|(it, _)| *it), jobs) {
             let log = logs.join(test.full_name().replace(' ', "-"));
             running.push((test, TestProcess::start(catalog.command(test)?, log, TIME_LIMIT)?));
         }
@@ -132,10 +133,15 @@ fn select<'a>(tests: &'a [Test], options: &Options, report: &mut Report) -> Vec<
 /// Removes and returns the first waiting test that may start beside the running ones.
 fn take_next<'a>(
     waiting: &mut Vec<&'a Test>,
-    mut running: impl Iterator<Item = &'a Test>,
+    mut running: impl ExactSizeIterator<Item = &'a Test>,
+    jobs: usize,
 ) -> Option<&'a Test> {
     let is_busy = |test: &Test| test.name.contains(BUSY);
+    let count = running.len();
     let runs_busy_test = running.any(is_busy);
+    if count + usize::from(runs_busy_test) * BUSY_EXTRA_JOBS >= jobs {
+        return None;
+    }
     let next = waiting.iter().position(|test| !(runs_busy_test && is_busy(test)))?;
     Some(waiting.remove(next))
 }
@@ -188,14 +194,15 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_test_waits_for_another_one_and_holds_no_others_back() {
+    fn a_busy_test_waits_for_another_one_and_has_few_neighbours() {
         let [first, second, plain] = [BUSY, BUSY, "plain"].map(|name| Test {
             program: catalog::Program::default().into(),
             name: name.to_owned(),
             ignore_reason: None,
         });
         let mut waiting = vec![&second, &plain];
-        let mut next_beside = |running| take_next(&mut waiting, std::iter::once(running));
+        assert!(take_next(&mut waiting, [&first, &plain].into_iter(), 4).is_none());
+        let mut next_beside = |running| take_next(&mut waiting, std::iter::once(running), 4);
         assert_eq!(next_beside(&first).unwrap().name, "plain");
         assert!(next_beside(&first).is_none());
         assert_eq!(next_beside(&plain).unwrap().name, BUSY);
