@@ -21,9 +21,9 @@ impl RangeEnd {
     }
 }
 
-/// The combined permissions of a role. Each list has disjoint, non-adjacent ranges in key order.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct RoleRanges {
+/// The combined permissions of roles. Each list has disjoint, non-adjacent ranges in key order.
+#[derive(Debug)]
+pub(crate) struct PermittedRanges {
     read: Vec<(Bytes, RangeEnd)>,
     write: Vec<(Bytes, RangeEnd)>,
 }
@@ -35,15 +35,26 @@ pub(crate) enum Access {
     Write,
 }
 
-impl RoleRanges {
-    pub(crate) fn new(role: &Role) -> Self {
+impl PermittedRanges {
+    pub(crate) fn new<'a>(roles: impl Iterator<Item = &'a Role> + Clone) -> Self {
         let ranges = |wanted: &[i32]| {
-            let granted = role.key_permission.iter();
+            let granted = roles.clone().flat_map(|role| &role.key_permission);
             merge_ranges(granted.filter(|granted| wanted.contains(&granted.perm_type)))
         };
         Self {
             read: ranges(&[Type::Read as i32, Type::Readwrite as i32]),
             write: ranges(&[Type::Write as i32, Type::Readwrite as i32]),
+        }
+    }
+
+    /// Returns whether they permit access to the range from `key` to `range_end`, encoded as in a
+    /// request. As in etcd, an empty range requires permission for its start key.
+    pub(crate) fn covers(&self, access: Access, key: &[u8], range_end: &[u8]) -> bool {
+        match (self.end_of_range_with(access, key), range_end) {
+            (None, _) => false,
+            (Some(_), []) | (Some(RangeEnd::Unbounded), _) => true,
+            (Some(RangeEnd::Key(_)), [0]) => false,
+            (Some(RangeEnd::Key(end)), wanted_end) => end.as_ref() >= wanted_end,
         }
     }
 
@@ -56,32 +67,6 @@ impl RoleRanges {
         let after = ranges.partition_point(|(begin, _)| begin.as_ref() <= key);
         let (_, end) = ranges.get(after.checked_sub(1)?)?;
         end.is_after(key).then_some(end)
-    }
-}
-
-/// Returns whether the roles together permit access to the range from `key` to `range_end`, encoded
-/// as in a request. As in etcd, an empty range requires permission for its start key.
-pub(crate) fn covers<'a>(
-    roles: impl Iterator<Item = &'a RoleRanges> + Clone,
-    access: Access,
-    key: &[u8],
-    range_end: &[u8],
-) -> bool {
-    let wanted_end = match range_end {
-        [] => None,
-        [0] => Some(RangeEnd::Unbounded),
-        end => Some(RangeEnd::Key(Bytes::copy_from_slice(end))),
-    };
-    let mut at = key;
-    loop {
-        let reached = roles.clone().filter_map(|role| role.end_of_range_with(access, at)).max();
-        match (reached, &wanted_end) {
-            (None, _) => return false,
-            (Some(_), None) => return true,
-            (Some(end), Some(wanted_end)) if end >= wanted_end => return true,
-            (Some(RangeEnd::Unbounded), _) => return true,
-            (Some(RangeEnd::Key(end)), _) => at = end,
-        }
     }
 }
 
@@ -127,12 +112,17 @@ mod tests {
         }
     }
 
-    fn role(permissions: &[Permission]) -> RoleRanges {
-        RoleRanges::new(&Role { name: Bytes::new(), key_permission: permissions.to_vec() })
+    fn roles(permissions: &[&[Permission]]) -> PermittedRanges {
+        let role = |it: &&[Permission]| Role { name: Bytes::new(), key_permission: it.to_vec() };
+        PermittedRanges::new(Vec::from_iter(permissions.iter().map(role)).iter())
     }
 
-    fn reads(role: &RoleRanges, key: &str, range_end: &str) -> bool {
-        covers([role].into_iter(), Access::Read, key.as_bytes(), range_end.as_bytes())
+    fn role(permissions: &[Permission]) -> PermittedRanges {
+        roles(&[permissions])
+    }
+
+    fn reads(role: &PermittedRanges, key: &str, range_end: &str) -> bool {
+        role.covers(Access::Read, key.as_bytes(), range_end.as_bytes())
     }
 
     #[test]
@@ -149,16 +139,15 @@ mod tests {
         assert!(reads(&touching, "a", "c"));
         let gap = role(&[permission(Type::Read, b"a", b"b"), permission(Type::Read, b"b\0", b"c")]);
         assert!(!reads(&gap, "a", "c"));
-        assert!(!covers([&touching].into_iter(), Access::Write, b"a", b"c"));
+        assert!(!touching.covers(Access::Write, b"a", b"c"));
     }
 
     #[test]
     fn permissions_of_several_roles_are_combined() {
-        let one = role(&[permission(Type::Write, b"a", b"f")]);
-        let two = role(&[permission(Type::Write, b"c", b"\0")]);
-        let covers = |roles: &[&RoleRanges], end: &[u8]| {
-            super::covers(roles.iter().copied(), Access::Write, b"a", end)
-        };
+        let one = [permission(Type::Write, b"a", b"f")];
+        let two = [permission(Type::Write, b"c", b"\0")];
+        let covers =
+            |held: &[&[Permission]], end: &[u8]| roles(held).covers(Access::Write, b"a", end);
         assert!(covers(&[&one, &two], b"z") && covers(&[&one, &two], b"\0"));
         assert!(!covers(&[&one], b"z") && !covers(&[&two], b"z"));
     }
@@ -191,15 +180,15 @@ mod tests {
         ) {
             // Keys are the single bytes 1..=8 and all ranges end at such a key. So it is enough to
             // test these keys.
-            let mut roles = [vec![], vec![]];
+            let mut granted = [vec![], vec![]];
             for (begin, end, role) in &grants {
-                roles[*role].push(permission(Type::Read, &[begin + 1], &[end + 1]));
+                granted[*role].push(permission(Type::Read, &[begin + 1], &[end + 1]));
             }
             let held = |key: u8| {
                 grants.iter().any(|(begin, end, _)| (*begin..*end).contains(&key))
             };
-            let roles = roles.map(|permissions| role(&permissions));
-            let covered = covers(roles.iter(), Access::Read, &[key + 1], &[end + 1]);
+            let ranges = roles(&[&granted[0], &granted[1]]);
+            let covered = ranges.covers(Access::Read, &[key + 1], &[end + 1]);
             let expected = held(key) && (key..end).all(held);
             prop_assert_eq!(covered, expected);
         }

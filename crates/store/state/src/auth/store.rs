@@ -1,5 +1,5 @@
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use pintle_proto::authpb::permission::Type;
@@ -7,7 +7,7 @@ use pintle_proto::authpb::{Permission, Role, User, UserAddOptions};
 use pintle_proto::etcdserverpb as pb;
 use pintle_proto::json::{Alphabet, decode_base64};
 
-use super::permissions::{Access, RoleRanges, covers};
+use super::permissions::{Access, PermittedRanges};
 use super::plaintext_password::{PasswordSalt, bcrypt_hash};
 use crate::Rejected;
 use crate::schema::{self, RecordWrite};
@@ -24,16 +24,16 @@ pub(crate) struct AuthStore {
     enabled: bool,
     revision: u64,
     users: BTreeMap<Bytes, CachedUser>,
-    roles: BTreeMap<Bytes, (Role, Arc<RoleRanges>)>,
+    roles: BTreeMap<Bytes, (Role, Arc<PermittedRanges>)>,
 }
 
-/// A user with the combined permissions of its roles. They are computed when users or roles change,
-/// because requests are far more frequent.
+/// A user with the combined permissions of its roles. They are computed at its first request after
+/// a change of the user or of one of its roles, so a request costs the same with many roles.
 #[derive(Debug)]
 struct CachedUser {
     user: User,
     is_root: bool,
-    ranges: Vec<Arc<RoleRanges>>,
+    ranges: OnceLock<Arc<PermittedRanges>>,
 }
 
 /// The user of a request, from the header of its entry.
@@ -301,8 +301,8 @@ impl AuthStore {
         }
         let cached = self.users.get(caller.username.as_bytes());
         let cached = cached.ok_or(Rejected::PermissionDenied)?;
-        let ranges = cached.ranges.iter().map(|ranges| &**ranges);
-        if cached.is_root || covers(ranges, access, key, range_end) {
+        let ranges = || cached.ranges.get_or_init(|| self.combine_roles(&cached.user));
+        if cached.is_root || ranges().covers(access, key, range_end) {
             return Ok(());
         }
         Err(Rejected::PermissionDenied)
@@ -330,11 +330,18 @@ impl AuthStore {
         users.filter(|user| has_role(user, role)).cloned().collect()
     }
 
+    /// Returns the permissions of all roles of a user. Users with a single role share its ranges.
+    fn combine_roles(&self, user: &User) -> Arc<PermittedRanges> {
+        let roles = user.roles.iter().filter_map(|role| self.roles.get(role.as_bytes()));
+        match Vec::from_iter(roles).as_slice() {
+            [(_, ranges)] => Arc::clone(ranges),
+            roles => Arc::new(PermittedRanges::new(roles.iter().map(|(role, _)| role))),
+        }
+    }
+
     fn put_user(&mut self, user: User) -> RecordWrite {
         let record = schema::user_put(&user);
-        let roles = user.roles.iter().filter_map(|role| self.roles.get(role.as_bytes()));
-        let ranges = roles.map(|(_, ranges)| Arc::clone(ranges)).collect();
-        let is_root = has_role(&user, ROOT);
+        let (is_root, ranges) = (has_role(&user, ROOT), OnceLock::new());
         self.users.insert(user.name.clone(), CachedUser { user, is_root, ranges });
         record
     }
@@ -342,7 +349,7 @@ impl AuthStore {
     fn put_role(&mut self, role: Role) -> RecordWrite {
         let record = schema::role_put(&role);
         let name = String::from_utf8_lossy(&role.name).into_owned();
-        let ranges = Arc::new(RoleRanges::new(&role));
+        let ranges = Arc::new(PermittedRanges::new([&role].into_iter()));
         self.roles.insert(role.name.clone(), (role, ranges));
         for user in self.users_with_role(&name) {
             self.put_user(user);
@@ -587,6 +594,35 @@ mod tests {
         assert_eq!(store.permissions("root"), Ok(vec![all]));
         assert_eq!(store.role_names(), ["r", "root"]);
         assert_eq!(store.user_names(), ["root", "u"]);
+    }
+
+    #[test]
+    fn the_combined_permissions_of_a_user_follow_each_change() {
+        let mut store = store();
+        store.enable().expect("root exists");
+        let reads = |store: &AuthStore, key: &[u8], end: &[u8]| {
+            let caller = Caller { username: "u", revision: store.revision() };
+            store.check_range(caller, Access::Read, key, end).is_ok()
+        };
+        let grant = |store: &mut AuthStore, role, key, end| {
+            let permission = permission(Type::Read, key, end);
+            store.role_grant_permission(role, Some(&permission)).expect("valid");
+        };
+        assert!(!reads(&store, b"a", b"b"));
+        grant(&mut store, "r", b"a", b"b");
+        store.role_add("s").expect("new");
+        grant(&mut store, "s", b"b", b"c");
+        assert!(reads(&store, b"a", b"b") && !reads(&store, b"a", b"c"));
+        store.user_grant_role("u", "s").expect("user and role exist");
+        assert!(reads(&store, b"a", b"c"));
+        store.role_revoke_permission("s", b"b", b"c").expect("granted");
+        assert!(!reads(&store, b"b", b""));
+        grant(&mut store, "s", b"b", b"c");
+        assert!(reads(&store, b"a", b"c"));
+        store.user_revoke_role("u", "r").expect("granted");
+        assert!(!reads(&store, b"a", b"") && reads(&store, b"b", b""));
+        store.role_delete("s").expect("it exists");
+        assert!(!reads(&store, b"b", b""));
     }
 
     #[test]
