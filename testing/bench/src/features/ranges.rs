@@ -48,7 +48,11 @@ pub(super) fn in_memory(trial: &mut Trial) -> anyhow::Result<()> {
         ),
     ] {
         let name = format!("{} ranges: {name}", calls(work));
-        trial.repeat(&name, work, calls(work), async |_| read(&member, &request, rows).await)?;
+        // The least of three runs counts, because some take less time than one background job.
+        for _ in 0..3 {
+            trial
+                .repeat(&name, work, calls(work), async |_| read(&member, &request, rows).await)?;
+        }
     }
     trial.repeat("5 ranges: all, as a stream", Linear, 5, async |_| {
         let mut body = member.method(rpc::RANGE_STREAM.path)?.send(frame(&all)).await?;
