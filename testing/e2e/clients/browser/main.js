@@ -197,9 +197,13 @@ async function allMembersAnswer(page) {
   await see(page, /^The cluster (is healthy|works)/);
 }
 
-/** The tokens last 15 seconds, and only one member is used on another page. @param {Page} page */
+/**
+ * The tokens last 15 seconds, and only one member is used on another page. The token of `cluster`
+ * has expired too if the login was slow, so this step must not use it.
+ * @param {Page} page
+ */
 async function tokensExpireAtTheOtherMembers(page) {
-  await overviewShowsTheMembers(page);
+  await allMembersAnswer(page);
   await click(page, 'Users');
   for (const end = performance.now() + 16_000; performance.now() < end;) {
     await page.reload();
