@@ -46,9 +46,11 @@ systemctl stop postgres || true
 ";
 
 /// Checks that the secrets on a node give no access to other keys, to users, or to the peer port.
+/// The timeouts are those of other tests, so that a slow login does not count as a refusal.
 const ONLY_ITS_PREFIX: &str = r#"
 cd prod/clients/patroni
 export ETCDCTL_CERT=client.crt ETCDCTL_KEY=client.key
+export ETCDCTL_DIAL_TIMEOUT=1m ETCDCTL_COMMAND_TIMEOUT=1m
 etcdctl --user=patroni:secret get /service/
 for user in '' patroni:secret; do
     for command in 'get other' 'put other 1' 'user list' 'snapshot save all.db'; do
