@@ -11,6 +11,9 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::time;
 
+/// The time for which a long job may print nothing, before it counts as hanging.
+const SILENCE_LIMIT: Duration = Duration::from_secs(300);
+
 /// The exit code and output of a command that has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandOutput {
@@ -89,6 +92,33 @@ impl RunningCommand {
         };
         let (stdout, stderr) = (read(&self.stdout), read(&self.stderr));
         Ok(CommandOutput { code: exit_code(status), stdout, stderr })
+    }
+
+    /// Waits for the end of a long job that prints its steps. It is killed only if one step hangs,
+    /// so a slow machine does not fail it.
+    pub fn finish(mut self) -> anyhow::Result<CommandOutput> {
+        self.follow(SILENCE_LIMIT, |_| false);
+        self.wait(Duration::ZERO)
+    }
+
+    /// Waits until such a job prints `step`, ends or hangs. Returns whether it has printed it.
+    pub fn reaches(&mut self, step: &str) -> bool {
+        self.follow(SILENCE_LIMIT, |printed| printed.contains(step));
+        self.stdout().contains(step)
+    }
+
+    /// Waits until the standard output is enough, or stays the same for `silence`, or the process
+    /// ends.
+    fn follow(&mut self, silence: Duration, is_enough: impl Fn(&str) -> bool) {
+        let mut printed = self.stdout();
+        while !is_enough(&printed) && !self.has_ended() {
+            let changed = time::wait_until(silence, || {
+                let (has_ended, now) = (self.has_ended(), self.stdout());
+                (has_ended || now != printed).then_some(now)
+            });
+            let Some(changed) = changed else { return };
+            printed = changed;
+        }
     }
 }
 

@@ -16,7 +16,11 @@ const WRITABLE: [&str; 2] = ["--enable-console", "--console-allow-writes"];
 /// Runs a scenario of `testing/e2e/clients/browser/main.js`.
 fn browse(scenario: &str, console_url: &str, members: &[&Member], dir: &TempDir) {
     let mut browser = browser(scenario, console_url, members);
-    let output = pintle_e2e::run(&mut browser, "", dir.path()).unwrap();
+    assert_passes(RunningCommand::start(&mut browser, "", dir.path()).unwrap());
+}
+
+fn assert_passes(browser: RunningCommand) {
+    let output = browser.finish().unwrap();
     assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
 }
 
@@ -128,17 +132,15 @@ fn the_overview_recovers_when_members_have_forgotten_its_token() {
     let mut cluster = Cluster::start("console", &[&Server::pintle(); 3], &flags).unwrap();
     let url = format!("http://{}/console", cluster.member(0).endpoint());
     let mut browser = browser("tokens", &url, &[0, 1, 2].map(|at| cluster.member(at)));
-    let browser = RunningCommand::start(&mut browser, "", cluster.temp_dir().path()).unwrap();
-    let wait_for = |step| {
-        let found = pintle_e2e::wait_until(2 * TIMEOUT, || browser.stdout().find(step));
-        assert!(found.is_some(), "{}\n{}", browser.stdout(), browser.stderr());
+    let mut browser = RunningCommand::start(&mut browser, "", cluster.temp_dir().path()).unwrap();
+    let mut wait_for = |step| {
+        assert!(browser.reaches(step), "{}\n{}", browser.stdout(), browser.stderr());
     };
     wait_for("aMemberIsDown");
     cluster.stop(1).unwrap();
     wait_for("allMembersAnswer");
     cluster.restart(1).unwrap();
-    let output = browser.wait(2 * TIMEOUT).unwrap();
-    assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
+    assert_passes(browser);
 }
 
 #[test]

@@ -21,8 +21,8 @@ use crate::backups::{Backup, QUICK_UPLOADS, wait_for};
 use crate::clients::find_client;
 use crate::trial::{assert_output, rehearsal};
 
-/// Time limit of the client, and of each of its milestones.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time limit for a state of kube-apiserver.
+const APISERVER_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 #[ignore = "needs kube-apiserver"]
@@ -33,9 +33,9 @@ fn kube_apiserver_keeps_thousands_of_objects_while_leaders_are_killed() {
     let flags = flags(&authority);
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let mut cluster = Cluster::start("kubernetes", &[&server; 3], &flags).unwrap();
-    let mut apiserver = programs.start_apiserver(&cluster, &[0, 1, 2], &authority);
+    let apiserver = programs.start_apiserver(&cluster, &[0, 1, 2], &authority);
     let client = programs.start_client(&apiserver, &cluster);
-    let printed = kill_leaders(&mut cluster, client, &mut apiserver);
+    let printed = kill_leaders(&mut cluster, client, &apiserver);
     eprintln!("{printed}");
     for milestone in MILESTONES {
         let done = printed.lines().any(|line| line.starts_with(milestone));
@@ -59,10 +59,10 @@ fn kube_apiserver_runs_at_a_learner_under_leaders_of_pintle_and_etcd() {
     let mut cluster = Cluster::start("kubernetes", &[&pintle, &etcd, &pintle], &flags).unwrap();
     let learner = cluster.add_serving_learner().unwrap();
     cluster.move_leader(1).unwrap();
-    let mut apiserver = programs.start_apiserver(&cluster, &[learner], &authority);
+    let apiserver = programs.start_apiserver(&cluster, &[learner], &authority);
     let client = programs.start_client(&apiserver, &cluster);
     // Only a member of pintle can follow the first leader.
-    let printed = kill_leaders(&mut cluster, client, &mut apiserver);
+    let printed = kill_leaders(&mut cluster, client, &apiserver);
     programs.assert_streamed_lists(&printed);
     cluster.check_equal_hashes().unwrap();
 }
@@ -104,7 +104,7 @@ fn the_log_of_etcd_under_kube_apiserver_passes_the_rehearsal() {
     let apiserver = programs.start_apiserver(&cluster, &[0], &authority);
     apiserver.wait_until_ready();
     rehearsal::save(&cluster, &[]);
-    let outcome = programs.start_client(&apiserver, &cluster).wait(CLIENT_TIMEOUT).unwrap();
+    let outcome = programs.start_client(&apiserver, &cluster).finish().unwrap();
     assert_eq!(outcome.code, 0, "{outcome:?}\n{}", apiserver.log_tail());
     let output = rehearsal::rehearse(&cluster, &[]);
     eprintln!("{}", output.stdout);
@@ -134,21 +134,18 @@ const MILESTONES: [&str; 6] = [
 fn kill_leaders(
     cluster: &mut Cluster,
     mut client: RunningCommand,
-    apiserver: &mut KubeApiserver,
+    apiserver: &KubeApiserver,
 ) -> String {
     for milestone in ["half of the configmaps are created", "half of the secrets are updated"] {
-        pintle_e2e::wait_until(CLIENT_TIMEOUT, || {
-            let is_over = client.has_ended() || apiserver.process.has_ended();
-            (is_over || client.stdout().contains(milestone)).then_some(())
-        });
+        let is_reached = client.reaches(milestone);
         let (printed, log) = (client.stdout(), apiserver.log_tail());
-        assert!(printed.contains(milestone), "{milestone:?} was not printed:\n{printed}{log}");
+        assert!(is_reached, "{milestone:?} was not printed:\n{printed}{log}");
         let leader = cluster.wait_for_leader().unwrap();
         cluster.kill(leader).unwrap();
         cluster.wait_for_leader().unwrap();
         cluster.restart(leader).unwrap();
     }
-    let outcome = client.wait(CLIENT_TIMEOUT).unwrap();
+    let outcome = client.finish().unwrap();
     assert_eq!(outcome.code, 0, "{outcome:?}\n{}", apiserver.log_tail());
     outcome.stdout
 }
@@ -274,12 +271,16 @@ impl KubeApiserver {
     /// before that, but exits if its store fails during a hook.
     fn wait_until_ready(&self) {
         let is_ready = || (self.request("/readyz", &[]) == b"ok").then_some(());
-        assert!(pintle_e2e::wait_until(CLIENT_TIMEOUT, is_ready).is_some(), "{}", self.log_tail());
+        assert!(
+            pintle_e2e::wait_until(APISERVER_TIMEOUT, is_ready).is_some(),
+            "{}",
+            self.log_tail()
+        );
     }
 
     fn create_config_map(&self, name: &str) {
         let body = json!({ "metadata": { "name": name } }).to_string();
-        let created = pintle_e2e::wait_until(CLIENT_TIMEOUT, || {
+        let created = pintle_e2e::wait_until(APISERVER_TIMEOUT, || {
             let reply = self.call("", &["-H", "Content-Type: application/json", "-d", &body])?;
             (reply["kind"] == "ConfigMap" || reply["reason"] == "AlreadyExists").then_some(())
         });
@@ -288,7 +289,7 @@ impl KubeApiserver {
 
     /// Waits until the cache of kube-apiserver has exactly these.
     fn wait_for_config_maps(&self, names: &[&str]) {
-        let listed = pintle_e2e::wait_until(CLIENT_TIMEOUT, || {
+        let listed = pintle_e2e::wait_until(APISERVER_TIMEOUT, || {
             let list = self.call("?resourceVersion=0", &[])?;
             let found = list["items"].as_array()?.iter().map(|it| it["metadata"]["name"].as_str());
             found.flatten().eq(names.iter().copied()).then_some(())

@@ -59,9 +59,8 @@ type session struct {
 }
 
 func main() {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer cancel()
-	s := connect(ctx)
+	// There is no deadline: the test ends a client that prints nothing for minutes.
+	s := connect(context.Background())
 	s.waitUntilReady()
 	for _, name := range []string{namespace, elsewhere} {
 		s.create(namespaces, "", object("v1", "Namespace", name))
