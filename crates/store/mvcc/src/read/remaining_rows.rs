@@ -22,6 +22,9 @@ use crate::store::Pin;
 const PART_BYTES: usize = 256 << 10;
 /// A smaller reservation of memory saves too few reads.
 const MIN_READ_AHEAD_BYTES: usize = 2 * PART_BYTES;
+/// The size of the large rows that are loaded together. They share no leaves, but a larger load
+/// saves switches between threads, and lets the disk read several leaves at the same time.
+const LARGE_ROWS_BYTES: usize = 8 * PART_BYTES;
 
 /// The rows of a large range that are still to be read, at the revision of the first ones.
 #[derive(Debug)]
@@ -135,20 +138,20 @@ impl RemainingRows {
         self.has_rows_in_file && self.loaded.is_empty() && self.size.count > 0
     }
 
-    /// Loads the next part, if that is due. Of rows that share leaves, it loads as many as there is
-    /// memory for.
+    /// Loads the next parts, if that is due: at least one, and more if there is memory for them.
     pub fn read_ahead(&mut self) -> Result<(), Error> {
         if !self.wants_read_ahead() {
             return Ok(());
         }
-        if let (true, Source::Store(cursor)) = (self.shares_leaves, &*lock(&self.source)) {
-            let wanted = self.size.bytes.max(self.size.count * MIN_ROW_BYTES);
+        if let Source::Store(cursor) = &*lock(&self.source) {
+            let all = self.size.bytes.max(self.size.count * MIN_ROW_BYTES);
+            let wanted = if self.shares_leaves { all } else { all.min(LARGE_ROWS_BYTES) };
             let taken = cursor.pin.store().read_ahead_budget.take(wanted);
             self.read_ahead = (taken.row_bytes() >= MIN_READ_AHEAD_BYTES).then_some(taken);
         }
         let reserved = self.read_ahead.as_ref().map_or(0, ReadAhead::row_bytes);
         let row_bytes = self.size.bytes / self.size.count;
-        let bytes = PART_BYTES.max(reserved.div_ceil(row_bytes.max(MIN_ROW_BYTES)) * row_bytes);
+        let bytes = PART_BYTES.max(reserved.div_ceil(MIN_ROW_BYTES) * row_bytes.min(MIN_ROW_BYTES));
         self.load(bytes..=bytes)
     }
 

@@ -110,18 +110,21 @@ fn a_list_in_parts_reads_each_leaf_about_once_unless_others_have_all_the_memory_
 }
 
 #[test]
-fn no_part_of_a_list_of_large_values_reads_the_db_file_itself() {
+fn large_values_are_loaded_a_few_parts_ahead_and_no_part_reads_the_db_file_itself() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk, 0);
     let mut txn = store.writer.txn();
-    (0..100).for_each(|key| drop(txn.put(&[1, key], &[1; 20_000], 0)));
+    (0..250).for_each(|key| drop(txn.put(&[1, key], &[1; 20_000], 0)));
     txn.finish();
     flush(store.reader.backend());
     let mut list = store.reader.range_up_to(&all(), 1).unwrap().1.unwrap();
+    let mut loads = 0;
     while list.count() > 0 {
+        loads += usize::from(list.wants_read_ahead());
         list.read_ahead().unwrap();
         within(&disk, 0, || list.read_part());
     }
+    assert_eq!(loads, 3, "each load has 2 MiB of the 5 MB");
     assert!(!list.wants_read_ahead());
 }
 
