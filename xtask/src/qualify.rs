@@ -97,6 +97,8 @@ impl<'a> Qualification<'a> {
             let has_failed = self.report.has_failed(check.name, &check.inputs(self.root)?)
                 || self.failure_log(check.name).exists();
             if has_failed && check.name != INSTALL {
+                eprintln!("== {}: has failed, and waits for a fix", check.name);
+                self.report.withdraw_pass(check.name);
                 failed.push(check.name);
                 due.retain(|name| name != check.name);
             }

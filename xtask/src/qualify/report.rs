@@ -79,6 +79,14 @@ impl Report {
         failed.any(|row| row.check == check && row.inputs == inputs)
     }
 
+    /// Turns a pass into a failure, which keeps the seed after a failure in another clone.
+    pub(super) fn withdraw_pass(&mut self, check: &str) {
+        if let Some(row) = self.rows.iter_mut().find(|it| it.check == check && it.result == PASSED)
+        {
+            row.result = FAILED.into();
+        }
+    }
+
     /// Replaces the row of the same check.
     pub(super) fn set(&mut self, row: Row) {
         let at = self.rows.iter().position(|it| it.check == row.check);

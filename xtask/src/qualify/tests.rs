@@ -97,6 +97,8 @@ fn the_loss_of_its_log_gives_a_failed_check_no_second_run() {
     assert!(passes());
     commit(dir.path(), "mkdir -p testing/qualification && touch testing/qualification/long.log.gz");
     assert!(!passes(), "a pass does not hide the failure in another clone");
+    let report = read_report(dir.path()).unwrap().unwrap();
+    assert_eq!(report.open_checks(), ["long"]);
 }
 
 #[test]
