@@ -33,10 +33,10 @@ use crate::outcome::{Outcome, Prerequisites};
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 /// Parts of the names of the longest tests. They start first, so that they overlap with the others.
-const LONGEST: [&str; 4] = ["patroni", "kube_apiserver", "documented_commands", "wiped_in_turn"];
+const LONGEST: [&str; 3] = ["patroni", "documented_commands", "wiped_in_turn"];
 
-/// Part of the names of the tests that keep the processors busy for minutes. They run one after the
-/// other, because they miss their deadlines with a small share of the processors.
+/// Part of the names of the tests that keep the processors busy for minutes. They start before all
+/// others and run one after the other, because they need a large share of the processors.
 const BUSY: &str = "kube_apiserver";
 /// The number of jobs that such a test keeps free beside its own.
 const BUSY_EXTRA_JOBS: usize = 2;
@@ -125,7 +125,12 @@ fn select<'a>(tests: &'a [Test], options: &Options, report: &mut Report) -> Vec<
     let hasher = BuildHasherDefault::<DefaultHasher>::new();
     selected.sort_by_cached_key(|test| {
         let is_long = LONGEST.iter().any(|part| test.name.contains(part));
-        (!is_long, test.program.package != "e2e", hasher.hash_one(&test.name))
+        (
+            !test.name.contains(BUSY),
+            !is_long,
+            test.program.package != "e2e",
+            hasher.hash_one(&test.name),
+        )
     });
     selected
 }
