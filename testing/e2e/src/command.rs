@@ -94,8 +94,7 @@ impl RunningCommand {
         Ok(CommandOutput { code: exit_code(status), stdout, stderr })
     }
 
-    /// Waits for the end of a long job that prints its steps. It is killed only if one step hangs,
-    /// so a slow machine does not fail it.
+    /// Waits for the end of a long job that prints its steps. It is killed only if one step hangs.
     pub fn finish(mut self) -> anyhow::Result<CommandOutput> {
         self.follow(SILENCE_LIMIT, |_| false);
         self.wait(Duration::ZERO)

@@ -7,7 +7,7 @@ use pintle_e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server, 
 use serde_json::{Value, json};
 
 use crate::clients::find_client;
-use crate::timing::TIMEOUT;
+use crate::timing::{STABLE_LEADER, TIMEOUT};
 
 /// The browser tests put 5,000 keys at a time.
 const LARGE_TXNS: &str = "--max-txn-ops=5000";
@@ -129,6 +129,7 @@ fn all_pages_work_with_auth() {
 #[ignore = "needs Chromium and Playwright"]
 fn the_overview_recovers_when_members_have_forgotten_its_token() {
     let flags = ["--enable-console", "--bcrypt-cost=4", "--auth-token-ttl=15"];
+    let flags = [&flags[..], &STABLE_LEADER].concat();
     let mut cluster = Cluster::start("console", &[&Server::pintle(); 3], &flags).unwrap();
     let url = format!("http://{}/console", cluster.member(0).endpoint());
     let mut browser = browser("tokens", &url, &[0, 1, 2].map(|at| cluster.member(at)));

@@ -169,7 +169,7 @@ fn a_running_patroni_cluster_switches_to_pintle() {
     nodes.start();
     let processes = nodes.processes();
 
-    start_members(&hosts[0], "");
+    start_members(&hosts[0], "bcrypt-cost: 4");
     hosts[0].run(&format!("exec <<<$'secret\\nsecret'\n{}", guide.block("identity")));
     hosts[0].run(ONLY_ITS_PREFIX);
     for host in nodes.hosts {
