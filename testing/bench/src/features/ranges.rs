@@ -48,8 +48,9 @@ pub(super) fn in_memory(trial: &mut Trial) -> anyhow::Result<()> {
         ),
     ] {
         let name = format!("{} ranges: {name}", calls(work));
-        // The least of three runs counts, because some take less time than one background job.
-        for _ in 0..3 {
+        // A short row costs less than one background job, so the least of three runs counts.
+        let runs = if work == Constant { 3 } else { 1 };
+        for _ in 0..runs {
             trial
                 .repeat(&name, work, calls(work), async |_| read(&member, &request, rows).await)?;
         }
