@@ -47,8 +47,8 @@ impl PermittedRanges {
         }
     }
 
-    /// Returns whether they permit access to the range from `key` to `range_end`, encoded as in a
-    /// request. As in etcd, an empty range requires permission for its start key.
+    /// Returns whether the roles permit access to the range from `key` to `range_end`, encoded as
+    /// in a request. As in etcd, an empty range requires permission for its start key.
     pub(crate) fn covers(&self, access: Access, key: &[u8], range_end: &[u8]) -> bool {
         match (self.end_of_range_with(access, key), range_end) {
             (None, _) => false,
