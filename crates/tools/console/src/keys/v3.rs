@@ -29,6 +29,10 @@ use crate::session::Session;
 /// The time after which a page ends, even if it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(200);
 const SCAN_BYTES: usize = 512 << 10;
+/// The number of reads for which a search without a match gets more time. Each call begins with
+/// small replies, and etcd counts all keys for each one, so short calls would hardly advance.
+const FIRST_READS: usize = 16;
+const FIRST_READS_TIME: Duration = Duration::from_secs(10);
 
 /// Reads keys in their order, in replies of about [`SCAN_BYTES`].
 pub(super) struct Scan<'a> {
@@ -95,10 +99,16 @@ pub(super) async fn search(
     let readable = find_readable(session, prefix).await?;
     let (started, keys_only) = (Instant::now(), !search.in_values);
     let mut scan = Scan { keys_only, ..Scan::new(&readable, &from, 0) };
-    // Without a match, there is only the progress to show.
-    let time_limit = |search: &Search| PAGE_TIME * if search.has_matches() { 1 } else { 3 };
-    while scan.next.is_some() && started.elapsed() < time_limit(&search) {
+    let time_limit = |search: &Search, reads| match search.has_matches() {
+        true => PAGE_TIME,
+        false if reads < FIRST_READS => FIRST_READS_TIME,
+        // Without a match, there is only the progress to show.
+        false => 3 * PAGE_TIME,
+    };
+    let mut reads = 0;
+    while scan.next.is_some() && started.elapsed() < time_limit(&search, reads) {
         let keys = scan.read(&session.client).await?;
+        reads += 1;
         if let Some(rest) = keys.iter().find(|kv| !search.add(&kv.key, &kv.value)) {
             scan.next = readable.starting_at(&rest.key);
             break;
