@@ -17,7 +17,7 @@
 //!
 //! | call | memory |
 //! |---|---|
-//! | range in key order | 512 KiB of rows, a part of 256 KiB, and its share of the read-ahead |
+//! | range in key order | 512 KiB of rows, a part of 256 KiB, and rows that were read ahead |
 //! | other range, transaction, `prev_kv` | 32 bytes per row, uncached values, and one part |
 //! | either as JSON | the same; above 1 MiB, the response has no `Content-Length` |
 //! | `RangeStream` in key order | one message |
