@@ -60,7 +60,7 @@ pub(crate) async fn list(session: &Session<'_>, arguments: Arguments) -> Result<
     }
 }
 
-/// The call `search`: the next matches, as far as a short time allows.
+/// The call `search`: the next matches, as far as its time allows.
 pub(crate) async fn search(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
     let Arguments { v2, key, from, text, in_values, .. } = arguments;
     let (search, _turn) =

@@ -19,6 +19,7 @@ const TIME_LIMITS = {
   users: 60,
   locks: 60,
   restorable: 60,
+  export: 60,
   import: 60,
   undelete: 60,
   other: 20,

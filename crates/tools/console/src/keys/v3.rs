@@ -30,8 +30,9 @@ use crate::session::Session;
 const PAGE_TIME: Duration = Duration::from_millis(200);
 const SCAN_BYTES: usize = 512 << 10;
 /// The number of reads for which a search without a match gets more time. Each call begins with
-/// small replies, and etcd counts all keys for each one, so short calls would hardly advance.
+/// small replies, and etcd counts all keys for each read, so short calls would hardly advance.
 const FIRST_READS: usize = 16;
+/// The time limit of such a search during these reads.
 const FIRST_READS_TIME: Duration = Duration::from_secs(10);
 
 /// Reads keys in their order, in replies of about [`SCAN_BYTES`].
