@@ -24,7 +24,7 @@ use super::page::{Search, listed_keys, listing_json};
 use super::{describe_value, previews};
 use crate::error::{Error, Kind};
 use crate::json::lease_id;
-use crate::session::Session;
+use crate::session::{Session, TIMEOUT};
 
 /// The time after which a page ends, even if it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(200);
@@ -32,8 +32,6 @@ const SCAN_BYTES: usize = 512 << 10;
 /// The number of reads for which a search without a match gets more time. Each call begins with
 /// small replies, and etcd counts all keys for each read, so short calls would hardly advance.
 const FIRST_READS: usize = 16;
-/// The time limit of such a search during these reads.
-const FIRST_READS_TIME: Duration = Duration::from_secs(10);
 
 /// Reads keys in their order, in replies of about [`SCAN_BYTES`].
 pub(super) struct Scan<'a> {
@@ -102,7 +100,7 @@ pub(super) async fn search(
     let mut scan = Scan { keys_only, ..Scan::new(&readable, &from, 0) };
     let time_limit = |search: &Search, reads| match search.has_matches() {
         true => PAGE_TIME,
-        false if reads < FIRST_READS => FIRST_READS_TIME,
+        false if reads < FIRST_READS => TIMEOUT,
         // Without a match, there is only the progress to show.
         false => 3 * PAGE_TIME,
     };
