@@ -96,22 +96,21 @@ impl RunningCommand {
 
     /// Waits for the end of a long job that prints its steps. It is killed only if one step hangs.
     pub fn finish(mut self) -> anyhow::Result<CommandOutput> {
-        self.follow(SILENCE_LIMIT, |_| false);
+        self.follow(|_| false);
         self.wait(Duration::ZERO)
     }
 
     /// Waits until such a job prints `step`, ends or hangs. Returns whether it has printed it.
     pub fn reaches(&mut self, step: &str) -> bool {
-        self.follow(SILENCE_LIMIT, |printed| printed.contains(step));
+        self.follow(|printed| printed.contains(step));
         self.stdout().contains(step)
     }
 
-    /// Waits until the standard output is enough, or stays the same for `silence`, or the process
-    /// ends.
-    fn follow(&mut self, silence: Duration, is_enough: impl Fn(&str) -> bool) {
+    /// Waits until the standard output is enough, or the process hangs or ends.
+    fn follow(&mut self, is_enough: impl Fn(&str) -> bool) {
         let mut printed = self.stdout();
         while !is_enough(&printed) && !self.has_ended() {
-            let changed = time::wait_until(silence, || {
+            let changed = time::wait_until(SILENCE_LIMIT, || {
                 let (has_ended, now) = (self.has_ended(), self.stdout());
                 (has_ended || now != printed).then_some(now)
             });
