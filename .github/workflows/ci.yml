@@ -10,6 +10,10 @@ permissions:
 
 jobs:
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [core, extended]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests need Debian's etcd 3.4, and root with namespaces and mounts.
@@ -32,8 +36,8 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/pintle
-          key: programs-${{ hashFiles('.ci/**', 'testing/e2e/peers/**', 'testing/e2e/clients/**', 'docs/develop/recipes/*/**') }}
-          restore-keys: programs-
+          key: programs-${{ matrix.part }}-${{ hashFiles('.ci/**', 'testing/e2e/peers/**', 'testing/e2e/clients/**', 'docs/develop/recipes/*/**') }}
+          restore-keys: programs-${{ matrix.part }}-
       - name: Install what .ci/install expects
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -46,4 +50,4 @@ jobs:
             printf '#!/bin/sh\nexec /opt/gcc/bin/%s --sysroot=/ "$@"\n' "$name" >"/usr/local/bin/$name"
             chmod 755 "/usr/local/bin/$name"
           done
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}

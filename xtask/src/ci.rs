@@ -12,6 +12,7 @@ use anyhow::{Context as _, bail};
 
 use crate::command::{cargo, path_with_tools};
 use crate::outcome::{Outcome, Prerequisites};
+use crate::part::Part;
 use crate::{codegen, test, tidy};
 
 type Step = fn(&mut Ci<'_>) -> anyhow::Result<Outcome>;
@@ -48,20 +49,22 @@ const STEPS: &[(&str, Step)] = &[
 /// The exit code of a script whose prerequisite is missing.
 const NOT_INSTALLED: i32 = 127;
 
-/// Runs the steps with these names, or all if there are no names.
+/// Runs the steps with these names, or all if there are no names. With a part, runs only its steps.
 pub(crate) fn run(
     root: &Path,
     names: &[String],
+    part: Option<Part>,
     prerequisites: Prerequisites,
 ) -> anyhow::Result<()> {
-    let known: Vec<_> = STEPS.iter().map(|(name, _)| *name).collect();
+    let steps = STEPS.iter().filter(|(name, _)| part.is_none_or(|part| part.has_step(name)));
+    let known: Vec<_> = steps.clone().map(|(name, _)| *name).collect();
     if let Some(name) = names.iter().find(|name| !known.contains(&name.as_str())) {
         bail!("unknown step {name}: choose from {}", known.join(", "));
     }
-    let mut ci = Ci { root, prerequisites, tests: None };
+    let mut ci = Ci { root, part, prerequisites, tests: None };
     let mut failed = Vec::new();
     let mut summary = Vec::new();
-    for &(name, step) in STEPS {
+    for &(name, step) in steps {
         if !names.is_empty() && !names.iter().any(|wanted| wanted == name) {
             continue;
         }
@@ -97,14 +100,15 @@ fn describe(outcome: &Outcome, took: Duration) -> String {
 /// The state that the steps share.
 struct Ci<'a> {
     root: &'a Path,
+    part: Option<Part>,
     prerequisites: Prerequisites,
     tests: Option<test::Report>,
 }
 
 impl Ci<'_> {
     fn test(&mut self, ignored: bool) -> anyhow::Result<Outcome> {
-        let options =
-            test::Options { ignored, prerequisites: self.prerequisites, ..Default::default() };
+        let Self { part, prerequisites, .. } = *self;
+        let options = test::Options { ignored, part, prerequisites, ..Default::default() };
         let report = test::run_tests(self.root, &options)?;
         let result = report.check();
         self.tests.get_or_insert_default().continue_with(report);

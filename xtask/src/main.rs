@@ -6,6 +6,7 @@ mod command;
 mod dist;
 mod kubernetes;
 mod outcome;
+mod part;
 mod qualify;
 mod test;
 mod tidy;
@@ -18,6 +19,7 @@ use anyhow::{Context as _, bail, ensure};
 use lexopt::{Arg, ValueExt as _};
 
 use crate::outcome::Prerequisites;
+use crate::part::Part;
 
 const USAGE: &str = "\
 usage: cargo xtask <task>
@@ -26,9 +28,9 @@ usage: cargo xtask <task>
                       run the tests that need only this repository, or with --ignored those that
                       need outside programs or root; a filter is a part of 'CRATE TEST'; with -p,
                       build only the tests of one crate, which is much quicker after an edit
-  ci [--require-all] [STEP...]
-                      run all tests and lints, or only these steps; with --require-all, fail
-                      instead of skipping if a program or privilege is missing
+  ci [--require-all] [--part core|extended] [STEP...]
+                      run all tests and lints, or only one part or these steps; with
+                      --require-all, fail instead of skipping if a program or privilege is missing
   qualify [CHECK...]  run the long checks that these sources have not passed yet, or only these,
                       and record the results in testing/qualification.md
   tidy                check the layers of crates, the length of functions and files, line widths,
@@ -65,6 +67,7 @@ fn run() -> anyhow::Result<()> {
     let mut dist = dist::Options::default();
     let mut package = None;
     let mut ignored = false;
+    let mut part = None;
     let mut prerequisites = Prerequisites::Optional;
     let mut values = Vec::new();
     while let Some(arg) = parser.next()? {
@@ -85,6 +88,7 @@ fn run() -> anyhow::Result<()> {
             Arg::Long("require-all") if is("test") || is("ci") => {
                 prerequisites = Prerequisites::Required
             }
+            Arg::Long("part") if is("ci") => part = Some(Part::parse(&parser.value()?.string()?)?),
             Arg::Long("check") => check = true,
             Arg::Long("program") if is("dist") => dist.programs.push(parser.value()?.into()),
             Arg::Long("target") if is("dist") => dist.targets.push(parser.value()?.string()?),
@@ -99,9 +103,13 @@ fn run() -> anyhow::Result<()> {
     let root = repository_root()?;
     match task.as_deref() {
         Some("test") => {
-            test::run(&root, &test::Options { package, ignored, filters: values, prerequisites })
+            let filters = values;
+            test::run(
+                &root,
+                &test::Options { package, ignored, filters, part: None, prerequisites },
+            )
         }
-        Some("ci") => ci::run(&root, &values, prerequisites),
+        Some("ci") => ci::run(&root, &values, part, prerequisites),
         Some("qualify") => qualify::run(&root, &values),
         Some("tidy") => tidy::run(&root),
         Some("codegen") => codegen::run(&root, check),

@@ -28,6 +28,7 @@ pub(crate) use self::process::TestProcess;
 pub(crate) use self::report::Report;
 use crate::command::cargo;
 use crate::outcome::{Outcome, Prerequisites};
+use crate::part::{self, Part};
 
 /// Time limit of a test. It only ends tests that hang.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
@@ -50,6 +51,8 @@ pub(crate) struct Options {
     pub(crate) ignored: bool,
     /// Parts of names such as `e2e cluster::lease::a_lease_expires`. Without any, all names match.
     pub(crate) filters: Vec<String>,
+    /// The only part of CI whose tests with prerequisites run.
+    pub(crate) part: Option<Part>,
     pub(crate) prerequisites: Prerequisites,
 }
 
@@ -63,9 +66,13 @@ pub(crate) fn run(root: &Path, options: &Options) -> anyhow::Result<()> {
 /// Builds and runs the tests. Prints the output of each one that fails.
 pub(crate) fn run_tests(root: &Path, options: &Options) -> anyhow::Result<Report> {
     let catalog = Catalog::build(root, options.package.as_deref())?;
+    let names: Vec<_> = catalog.tests.iter().map(Test::full_name).collect();
     for filter in &options.filters {
-        let is_used = catalog.tests.iter().any(|test| test.full_name().contains(filter));
+        let is_used = names.iter().any(|name| name.contains(filter));
         ensure!(is_used, "no name of a test contains {filter:?}");
+    }
+    if options.part.is_some() {
+        part::check_entries(&names)?;
     }
     let mut report = Report::default();
     let selected = select(&catalog.tests, options, &mut report);
@@ -115,6 +122,10 @@ fn select<'a>(tests: &'a [Test], options: &Options, report: &mut Report) -> Vec<
         match &test.ignore_reason {
             Some(reason) if !options.ignored || reason.starts_with("long run") => {
                 report.add(name, Outcome::Skipped(reason.clone()), Duration::ZERO);
+            }
+            Some(_) if options.part.is_some_and(|part| !part.has_test(&name)) => {
+                let reason = "in the other part of CI".to_owned();
+                report.add(name, Outcome::Skipped(reason), Duration::ZERO);
             }
             None if options.ignored => {}
             _ => selected.push(test),
@@ -173,19 +184,26 @@ fn pause() {
 mod tests {
     use super::*;
 
+    fn tests_of(package: &str, marks: [(&str, Option<&str>); 3]) -> [Test; 3] {
+        marks.map(|(name, reason)| Test {
+            program: catalog::Program { package: package.to_owned(), ..Default::default() }.into(),
+            name: name.to_owned(),
+            ignore_reason: reason.map(str::to_owned),
+        })
+    }
+
+    fn names_and_report(tests: &[Test], options: &Options) -> (Vec<String>, String) {
+        let mut report = Report::default();
+        let tests = select(tests, options, &mut report);
+        (tests.iter().map(|test| test.name.clone()).collect(), report.to_string())
+    }
+
     fn selected(ignored: bool, filters: &[&str]) -> (Vec<String>, String) {
         let marks =
             [("plain", None), ("mixed", Some("needs etcd")), ("mutants", Some("long run: 1 h"))];
-        let tests = marks.map(|(name, reason)| Test {
-            program: catalog::Program { package: "raft".to_owned(), ..Default::default() }.into(),
-            name: name.to_owned(),
-            ignore_reason: reason.map(str::to_owned),
-        });
         let filters = filters.iter().map(|&filter| filter.to_owned()).collect();
-        let mut report = Report::default();
-        let tests =
-            select(&tests, &Options { ignored, filters, ..Options::default() }, &mut report);
-        (tests.iter().map(|test| test.name.clone()).collect(), report.to_string())
+        let options = Options { ignored, filters, ..Options::default() };
+        names_and_report(&tests_of("raft", marks), &options)
     }
 
     #[test]
@@ -196,6 +214,21 @@ mod tests {
         let (names, report) = selected(true, &[]);
         assert_eq!(names, ["mixed"]);
         assert!(report.contains("1 skipped, long run: 1 h:\n  raft mutants\n"), "{report}");
+    }
+
+    #[test]
+    fn a_test_runs_in_one_part_of_ci_and_the_other_reports_it() {
+        let marks = [("dist::a", None), ("dist::b", Some("needs nfpm")), ("c", Some("needs git"))];
+        let tests = tests_of("xtask", marks);
+        let run = |ignored, part| {
+            names_and_report(&tests, &Options { ignored, part: Some(part), ..Options::default() })
+        };
+        assert_eq!(run(false, Part::Core).0, ["dist::a"]);
+        for (part, own, other) in [(Part::Core, "c", "dist::b"), (Part::Extended, "dist::b", "c")] {
+            let (names, report) = run(true, part);
+            assert_eq!(names, [own]);
+            assert!(report.contains(&format!("other part of CI:\n  xtask {other}\n")), "{report}");
+        }
     }
 
     #[test]
