@@ -406,6 +406,21 @@ mod tests {
     }
 
     #[test]
+    fn a_search_compares_only_the_intervals_on_its_path() {
+        let mut tree = IntervalTree::default();
+        (0..1000).for_each(|value| _ = tree.insert(&number_interval(value, value + 1), value));
+        let wanted = number_interval(500, 503);
+        let (comparisons, mut found) = (std::cell::Cell::new(0), Vec::new());
+        let is_before_end = |start: &[u8]| {
+            comparisons.update(|count| count + 1);
+            wanted.end.is_after(start)
+        };
+        tree.visit_below(tree.root, &wanted.start, &is_before_end, &mut |value| found.push(value));
+        assert_eq!(found, [500, 501, 502]);
+        assert!(comparisons.get() <= 2 * usize::from(tree.height(tree.root)), "{comparisons:?}");
+    }
+
+    #[test]
     fn removing_inner_nodes_keeps_order_and_furthest_ends() {
         let starts = [510, 82, 830, 11, 383, 647, 899, 261, 410, 514, 815, 888, 972, 238, 292, 953];
         let mut tree = IntervalTree::default();

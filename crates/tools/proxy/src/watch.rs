@@ -15,6 +15,7 @@
 //! A request or a response costs the same, however many other ranges are watched.
 
 mod broadcast;
+mod broadcasts;
 mod member_stream;
 mod response_queue;
 mod shared_watches;

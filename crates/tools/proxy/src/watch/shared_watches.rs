@@ -11,6 +11,7 @@ use pintle_proto::etcdserverpb::{
 };
 
 use super::broadcast::{Broadcast, Confirmation, WatchedRange, Watcher, WatcherId};
+use super::broadcasts::{BroadcastId, Broadcasts};
 
 /// The watch id of responses that do not belong to a watcher.
 pub(super) const INVALID_WATCH_ID: i64 = -1;
@@ -18,15 +19,12 @@ pub(super) const INVALID_WATCH_ID: i64 = -1;
 /// New watches wait for at most this many repetitions of a progress request.
 const MAX_WAITING_REPETITIONS: u32 = 3;
 
-type BroadcastId = u64;
-
 #[derive(Debug, Default)]
 pub(super) struct SharedWatches {
-    broadcasts: HashMap<BroadcastId, Broadcast>,
+    broadcasts: Broadcasts,
     /// A range has several broadcasts only until they are confirmed, or have caught up.
     by_range: HashMap<WatchedRange, Vec<BroadcastId>>,
     awaiting_progress: BTreeSet<BroadcastId>,
-    last_id: BroadcastId,
     watcher_count: usize,
     /// The newest revision that a member has reported.
     revision: i64,
@@ -57,7 +55,7 @@ impl SharedWatches {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.broadcasts.is_empty()
+        self.by_range.is_empty()
     }
 
     pub(super) fn is_asking_for_progress(&self) -> bool {
@@ -79,14 +77,12 @@ impl SharedWatches {
     /// Begins a new stream, on which each watch continues where it has ended.
     pub(super) fn restart(&mut self) {
         self.stream = StreamState::default();
-        let mut ids = Vec::from_iter(self.broadcasts.keys().copied());
-        ids.sort_unstable();
-        ids.into_iter().for_each(|id| self.create_watch(id));
+        self.broadcasts.ids().into_iter().for_each(|id| self.create_watch(id));
         self.ask_for_progress();
     }
 
     fn create_watch(&mut self, id: BroadcastId) {
-        let Some(broadcast) = self.broadcasts.get_mut(&id) else { return };
+        let Some(broadcast) = self.broadcasts.get_mut(id) else { return };
         broadcast.confirmation = None;
         if self.stream.repetitions > 0 {
             return self.stream.waiting.push(id);
@@ -114,12 +110,10 @@ impl SharedWatches {
         let id = match fitting.max_by_key(|id| self.broadcasts[id].next_revision) {
             Some(id) => *id,
             None => {
-                self.last_id += 1;
-                group.push(self.last_id);
-                let broadcast = Broadcast::new(keys.clone(), watcher.next_revision);
-                self.broadcasts.insert(self.last_id, broadcast);
-                self.create_watch(self.last_id);
-                self.last_id
+                let id = self.broadcasts.add(Broadcast::new(keys.clone(), watcher.next_revision));
+                group.push(id);
+                self.create_watch(id);
+                id
             }
         };
         self.change(id, |broadcast| broadcast.add(watcher));
@@ -144,7 +138,7 @@ impl SharedWatches {
 
     /// Changes a broadcast, and keeps all that depends on its watchers up to date.
     fn change<T>(&mut self, id: BroadcastId, change: impl FnOnce(&mut Broadcast) -> T) -> T {
-        let broadcast = self.broadcasts.get_mut(&id).expect("the broadcast exists");
+        let broadcast = self.broadcasts.get_mut(id).expect("the broadcast exists");
         self.watcher_count -= broadcast.watcher_count();
         let result = change(broadcast);
         self.watcher_count += broadcast.watcher_count();
@@ -160,7 +154,7 @@ impl SharedWatches {
 
     /// Removes a broadcast, and cancels its watch. An unconfirmed one is cancelled later.
     fn remove(&mut self, id: BroadcastId) -> Broadcast {
-        let broadcast = self.broadcasts.remove(&id).expect("the broadcast exists");
+        let broadcast = self.broadcasts.remove(id);
         self.watcher_count -= broadcast.watcher_count();
         self.awaiting_progress.remove(&id);
         let group = self.by_range.get_mut(&broadcast.keys).expect("it is in its group");
@@ -234,7 +228,7 @@ impl SharedWatches {
         let (id, start_revision) = self.stream.unconfirmed.pop_front()?;
         let (watch_id, revision) =
             (response.watch_id, response.header.unwrap_or_default().revision);
-        match self.broadcasts.get_mut(&id) {
+        match self.broadcasts.get_mut(id) {
             Some(_) | None if response.canceled => {}
             // This member is behind the one before it, or the cluster was restored.
             Some(_) if (1..start_revision).contains(&revision) => {
@@ -249,7 +243,7 @@ impl SharedWatches {
             }
             None => self.cancel_watch(watch_id),
         }
-        self.broadcasts.contains_key(&id).then_some(id)
+        self.broadcasts.get(id).map(|_| id)
     }
 
     /// Takes the answer to a progress request. It says nothing about a watch that was created after
@@ -281,14 +275,14 @@ impl SharedWatches {
     /// Cancels all watchers, because the member refuses the stream.
     pub(super) fn cancel_all(&mut self, cancel_reason: String) {
         let response = WatchResponse { canceled: true, cancel_reason, ..WatchResponse::default() };
-        for id in Vec::from_iter(self.broadcasts.keys().copied()) {
+        for id in self.broadcasts.ids() {
             self.cancel(id, &response);
         }
     }
 
     /// Moves the watchers of a broadcast to a confirmed one that is not ahead of it.
     fn coalesce(&mut self, id: BroadcastId) {
-        let Some(broadcast) = self.broadcasts.get(&id) else { return };
+        let Some(broadcast) = self.broadcasts.get(id) else { return };
         let can_take = |other: &BroadcastId| {
             let Broadcast { confirmation, next_revision, .. } = &self.broadcasts[other];
             *other != id && confirmation.is_some() && *next_revision <= broadcast.next_revision

@@ -8,6 +8,7 @@ use pintle_proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use pintle_proto::mvccpb::{Event, KeyValue};
 
 use super::broadcast::{WatchedRange, Watcher, revision_of, watcher_id};
+use super::broadcasts::LOOKUPS;
 use super::shared_watches::{INVALID_WATCH_ID, SharedWatches};
 
 /// The revision of the member at the beginning.
@@ -229,4 +230,27 @@ fn a_watch_that_starts_in_the_future_of_a_restored_member_is_created_again() {
     watches.restart();
     watches.handle(&WatchResponse { created: true, ..response(0, 2) });
     assert_eq!(requests(&mut watches), [r#"b"a" from 4"#, "cancel 0", r#"b"a" from 2"#]);
+}
+
+#[test]
+fn idle_watchers_of_other_keys_add_no_work() {
+    let lookups_beside = |idle_watchers: i64| {
+        let mut watches = sharing(&[&watcher(5)]);
+        for watch_id in 1..=idle_watchers {
+            let key = watch_id.to_string().into();
+            watches.add_watcher(&WatchedRange { key, ..WatchedRange::default() }, watcher(5));
+            watches.handle(&created(watch_id));
+        }
+        LOOKUPS.set(0);
+        let (busy, watch_id) = (watcher(5), idle_watchers + 1);
+        watches.add_watcher(&keys("b"), busy.clone());
+        watches.handle(&created(watch_id));
+        watches.handle(&put(watch_id, 5, 1));
+        request_progress(&mut watches, "b", &busy);
+        watches.handle(&response(INVALID_WATCH_ID, 9));
+        watches.remove_watcher(&keys("b"), watcher_id(&busy.queue, 0));
+        assert_eq!((revisions(&busy), busy.queue.take_progress()), (vec![vec![5]], vec![(0, 9)]));
+        LOOKUPS.get()
+    };
+    assert_eq!(lookups_beside(1000), lookups_beside(0));
 }
