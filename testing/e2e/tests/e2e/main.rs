@@ -53,6 +53,7 @@ mod recipes;
 mod replay;
 mod snapshot;
 mod storage_faults;
+mod streamed_lists;
 mod takeover;
 mod timing;
 mod tls;

@@ -51,7 +51,7 @@ const FLAGS: &[Flag] = &[
     ),
     flag("sort-by", FlagKind::Text, "", "field to sort by: KEY, VALUE, VERSION, CREATE or MODIFY")
         .values(&SORT_TARGETS),
-    flag("stream", FlagKind::Bool, "", "receive the keys in parts, which suits large ranges"),
+    flag("stream", FlagKind::Bool, "", "receive the keys in parts; -w simple prints each part"),
     flag(
         "raw",
         FlagKind::Bool,

@@ -137,7 +137,7 @@ fn a_namespace_comes_back_as_it_was_before_kubernetes_marked_it() {
 }
 
 #[test]
-fn many_keys_come_back_in_transactions_of_128_and_are_listed_in_parts() {
+fn many_keys_come_back_in_transactions_of_128() {
     let backup = Backup::in_directory();
     let member = backup.start_member(&["--unsafe-no-fsync"]);
     let client = pintle_e2e::Client::connect(&member).unwrap();
