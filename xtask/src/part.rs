@@ -6,6 +6,7 @@ use anyhow::{bail, ensure};
 const EXTENDED_STEPS: [&str; 4] = ["library", "fuzz", "kubelet", "ansible"];
 
 /// The beginnings of the names of the tests with prerequisites that belong to the extended part.
+/// For the core, `.ci/install` leaves out some programs that only these need.
 const EXTENDED_TESTS: &[&str] = &[
     // The files of a release.
     "e2e helm_chart::",
