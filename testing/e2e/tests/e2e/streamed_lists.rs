@@ -13,7 +13,7 @@ fn keys_are_printed_as_they_arrive_and_a_broken_stream_is_an_error() {
     let (server, dir) = (Server::pintle(), TempDir::new("streamed-lists"));
     let mut member = Member::start(&server, dir.path(), &["--unsafe-no-fsync"]).unwrap();
     let client = Client::connect(&member).unwrap();
-    // Many times what a part, the window of the call and a pipe hold together.
+    // 16 MiB is far more than a part, the HTTP/2 window and the pipe hold together.
     for number in 0..256 {
         let (key, value) = (format!("a/{number:03}").into(), vec![b'v'; 64 << 10].into());
         client.call(&PutRequest { key, value, ..PutRequest::default() }).unwrap();

@@ -7,7 +7,7 @@ use super::broadcast::Broadcast;
 
 pub(super) type BroadcastId = u64;
 
-/// A map that hands out one broadcast at a time, so that a test can count the lookups.
+/// A map without an iterator over its values, so that a test can count each access.
 #[derive(Debug, Default)]
 pub(super) struct Broadcasts {
     by_id: HashMap<BroadcastId, Broadcast>,
@@ -31,7 +31,7 @@ impl Broadcasts {
 
     /// Returns all ids, the oldest first.
     pub(super) fn ids(&self) -> Vec<BroadcastId> {
-        let mut ids = Vec::from_iter(self.by_id.keys().copied());
+        let mut ids = Vec::from_iter(self.by_id.keys().copied().inspect(|_| count_lookup()));
         ids.sort_unstable();
         ids
     }

@@ -233,7 +233,7 @@ fn a_watch_that_starts_in_the_future_of_a_restored_member_is_created_again() {
 }
 
 #[test]
-fn idle_watchers_of_other_keys_add_no_work() {
+fn idle_watchers_of_other_keys_add_no_lookups() {
     let lookups_beside = |idle_watchers: i64| {
         let mut watches = sharing(&[&watcher(5)]);
         for watch_id in 1..=idle_watchers {
@@ -252,5 +252,6 @@ fn idle_watchers_of_other_keys_add_no_work() {
         assert_eq!((revisions(&busy), busy.queue.take_progress()), (vec![vec![5]], vec![(0, 9)]));
         LOOKUPS.get()
     };
+    assert!(lookups_beside(0) > 0);
     assert_eq!(lookups_beside(1000), lookups_beside(0));
 }
