@@ -13,7 +13,7 @@ const EXTENDED_TESTS: &[&str] = &[
     "e2e image::",
     "e2e packages::",
     "xtask dist::",
-    // These need a minute of CPU time or a long build. The core has others of each kind.
+    // These need much CPU time, or a program that takes long to build.
     "e2e cluster::etcdctl::member_and_endpoint_commands",
     "e2e console::all_pages_work_on_three_members",
     "e2e console::ctl_serves_the_key_pages_for_etcd",
